@@ -51,8 +51,9 @@ def explain(error: Exception) -> RefusedError:
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)
     frames = traceback.extract_tb(error.__traceback__)
+    program = [each for each in frames if Path(each.filename).is_relative_to(Path(sys.argv[0]).parent)]
     own = [each for each in frames if "site-packages" not in each.filename and "dist-packages" not in each.filename]
-    place = (own or frames)[-1]
+    place = (program or own or frames)[-1]
     detail = (
         f"{type(error).__name__} in {Path(place.filename).name}, line {place.lineno}; the site's log has the details"
     )

@@ -11,7 +11,7 @@ import socket
 import sys
 import time
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -110,7 +110,9 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     if current.initial is not None:
         if current.weights is not None:
             _load(model, read_tensors(current.weights))
-        write_tensors(current.initial, _arrays(model))
+        first = _arrays(model)
+        _check_first(first, current.plan["model"]["local"])
+        write_tensors(current.initial, first)
         sys.exit(0)
     return Federation(current, training_cases, validation_cases, skipped_cases)
 
@@ -216,7 +218,7 @@ class Task:
 
         A program that ignores this is killed after 30 seconds and started again.
         """
-        return self._federation._is_stopped(self._number)
+        return self._is_answered or self._federation._is_stopped(self._number)
 
     def load(self, model: Model) -> None:
         """Copy the global weights into the model, in place; tensors named by `model.local` get this site's own values.
@@ -240,7 +242,8 @@ class Task:
         """
         self._enter(stage)
         if self._federation._is_main:
-            self._federation._send(progress={"stage": stage, "fraction": fraction, "loss": loss, "cases": cases})
+            numbers = {"fraction": float(fraction), "loss": float(loss), "cases": int(cases)}
+            self._federation._send(progress={"stage": stage, **numbers})
 
     def check_metrics(self, metrics: Mapping[str, Metric]) -> None:
         """Check that `evaluation.metric` is among the metrics. Call it before training; `submit` does it too.
@@ -278,18 +281,24 @@ class Task:
             delta: likewise.
 
         Raises:
-            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1, or
-                `evaluation.metric` is not among the metrics.
+            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
+                `training_cases`, `evaluation.metric` is not among the metrics, or the task was submitted before.
         """
+        if self._is_answered:
+            detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
         if self.stopped or not self._federation._is_main:
             return
         means = self._means(metrics or {})
         if self.trains:
             if samples < 1:
                 raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
+            if 0 < (announced := self._federation.training_cases) < samples:
+                detail = f"task.submit() got samples={samples}, but training_cases is {announced}; count each case once"
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
             self._write(_arrays(model))
         self._enter(self._stage)
-        result = {"samples": int(samples), "metrics": means, "steps": steps, "loss": float(loss)}
+        result = {"samples": int(samples), "metrics": means, "steps": int(steps), "loss": float(loss)}
         result |= {"epsilon": float(epsilon), "delta": float(delta)}
         self._federation._send(submitted={**result, "number": self._number, "seconds": self._seconds})
         self._is_answered = True
@@ -379,6 +388,13 @@ def _unwrapped(model: Any) -> Any:
 def _tensors(model: Model) -> dict[str, Any]:
     """Return the floating-point tensors of a model, which share its memory."""
     found = model if isinstance(model, Mapping) else _unwrapped(model).state_dict()
+    for name, each in found.items():
+        if not hasattr(each, "dtype"):
+            detail = f"{name} is no tensor but a {type(each).__name__}; combine modules in a torch.nn.ModuleDict"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        if "complex" in str(each.dtype):
+            detail = f"{name} is complex, which cannot be exchanged; store torch.view_as_real() of it in the model"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
     return {name: each for name, each in found.items() if "float" in str(each.dtype)}
 
 
@@ -387,6 +403,22 @@ def _arrays(model: Model) -> Arrays:
         name: np.asarray(each.detach().cpu().float() if hasattr(each, "detach") else each, np.float32)
         for name, each in _tensors(model).items()
     }
+
+
+def _check_first(model: Arrays, local: Sequence[str]) -> None:
+    """Check the federation's first model, and that each pattern of `model.local` matches a tensor.
+
+    Raises:
+        RefusedError: TRAINING_FAILED.
+    """
+    for name, values in model.items():
+        if not np.isfinite(values).all():
+            detail = f"{name} has values that are not finite before training; for a constant, use persistent=False"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+    for pattern in local:
+        if not any(fnmatchcase(name, pattern) for name in model):
+            detail = f"model.local: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
 
 
 def _load(model: Model, weights: Mapping[str, NDArray[np.float32]]) -> None:

@@ -120,7 +120,16 @@ class Script(ScriptOptions):
     """A training program: Python that uses the `fedward` module."""
 
     files: dict[str, str] = {}
-    """Text by path; empty where the trainer image holds the program."""
+    """Text by key of the ConfigMap; empty where the trainer image holds the program."""
+
+    def paths(self) -> dict[str, str]:
+        """Return the texts by path. Keys have no slashes: `models.unet.py` stands for `models/unet.py`."""
+
+        def path(key: str) -> str:
+            is_module = key.endswith(".py") and key != self.entry
+            return key.removesuffix(".py").replace(".", "/") + ".py" if is_module else key
+
+        return {path(key): text for key, text in self.files.items()}
 
 
 class Model(Frozen):

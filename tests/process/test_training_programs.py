@@ -117,10 +117,16 @@ def round_of(folder: Path, number: int) -> Task:
         pytest.param("model['w'] += 1; 1 / (not is_first)", id="crashes once"),
         pytest.param("model['w'] += 1; is_first and os.kill(os.getpid(), signal.SIGKILL)", id="is killed once"),
         pytest.param("model['w'] += np.nan if is_first else 1", id="diverges once"),
+        pytest.param(
+            "model['w'] += 1; np.random.seed(task.seed); task.progress(np.float32(0.5), loss=np.float32(2))",
+            id="uses numbers of NumPy",
+        ),
     ],
 )
-async def test_a_round_has_a_result_although_the_program(tmp_path, work):
-    async with started(tmp_path, SMALL.format(work=work), w=(2, 2)) as program:
+async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, work):
+    monkeypatch.setenv("WORLD_SIZE", "2")  # as in a shell of torchrun
+    text = SMALL.format(work=work) + "    assert task.stopped"  # this must not take the next task
+    async with started(tmp_path, text, w=(2, 2)) as program:
         results = [await program.run(round_of(tmp_path, number), lambda progress: None) for number in (1, 2)]
     assert [(each.samples, each.metrics) for each in results] == [(3, {"accuracy": (0.5, 1)})] * 2
     assert read_tensors(tmp_path / "2.safetensors")["w"].tolist() == [[2, 2], [2, 2]]
@@ -140,12 +146,21 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, work):
         ("model['w'] += task.epochs", "the model was not trained; .* train for task.steps"),
         ("model['w'][0, 0] = np.nan", "w is not finite after training; .* learning rate.*"),
         ("task.submit(model, samples=0)", r"task.submit\(\) got samples=0; it takes 1 or more"),
+        ("federation.training_cases = 2; model['w'] += 1", ".* got samples=3, but training_cases is 2; .*"),
+        ("model['w'] += 1; task.submit(model, samples=3)", r"the program called task.submit\(\) twice in round 1; .*"),
+        ("model['w'] = model['w'] + 1j", r"w is complex, .* torch.view_as_real\(\) .*"),
+        ("model = {'net': object()}", "net is no tensor but a object; .* torch.nn.ModuleDict"),
+        ("np.random.default_rng(-1)", "ValueError in train.py, line 11; .*"),
     ],
 )
 async def test_a_permanent_failure_of_a_program_has_a_message(tmp_path, work, message):
-    with pytest.raises(RefusedError) as refused:
+    async def run():
         async with started(tmp_path, SMALL.format(work=work), w=(2, 2)) as program:
-            await program.run(round_of(tmp_path, 1), lambda progress: None)
+            for number in (1, 2):
+                await program.run(round_of(tmp_path, number), lambda progress: None)
+
+    with pytest.raises(RefusedError) as refused:
+        await run()
     assert re.fullmatch(message, refused.value.detail), refused.value.detail
 
 

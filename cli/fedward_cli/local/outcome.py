@@ -152,7 +152,7 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     with source.open("rb") as file, replacing(folder.model) as copied:
         shutil.copyfileobj(file, copied)
     if plan.model.script:
-        _write_files(folder.out / "program", plan.model.script.files)
+        _write_files(folder.out / "program", plan.model.script.paths())
     else:
         _write_files(folder.bundle, bundle_files(plan))
         copy = folder.bundle / "models" / "model.safetensors"

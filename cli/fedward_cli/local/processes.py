@@ -135,7 +135,7 @@ def preloaded(plan: Plan) -> list[str]:
 
 def environment(threads: int) -> dict[str, str]:
     """Return the variables of a process: its number of threads, text logs, and no proxy for local connections."""
-    variables = {"FEDWARD_LOG_FORMAT": "text", **os.environ, "OMP_NUM_THREADS": str(threads)}
+    variables = {"FEDWARD_LOG_FORMAT": "text", **os.environ, "OMP_NUM_THREADS": str(threads), "PYTHONUNBUFFERED": "1"}
     for name in ("no_proxy", "NO_PROXY", "no_grpc_proxy"):
         variables[name] = ",".join(filter(None, (os.environ.get(name), "127.0.0.1")))
     return variables

@@ -31,6 +31,8 @@ STOP_GRACE_S = 30.0
 """From the request to stop a task to SIGKILL."""
 EXIT_GRACE_S = 10.0
 """From the end of the job to SIGTERM, and from there to SIGKILL."""
+_OF_TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE")
+"""Variables that this process may have from elsewhere; torchrun sets its own for the program."""
 
 _log = logging.getLogger(__name__)
 
@@ -108,10 +110,7 @@ def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]
         module = "segmentation" if plan.model.bundle is None else "bundle"
         return [*start, f"fedward_node.trainer.programs.{module}"]
     shutil.rmtree(folder, ignore_errors=True)
-    for key, text in script.files.items():
-        # The keys of a ConfigMap have no slashes: models.unet.py stands for models/unet.py.
-        is_module = key.endswith(".py") and key != script.entry
-        name = key.removesuffix(".py").replace(".", "/") + ".py" if is_module else key
+    for name, text in script.paths().items():
         path = folder / name
         if not path.resolve().is_relative_to(folder.resolve()):
             raise RefusedError(Reason.TRAINING_FAILED, f"the path {name} leads out of the program's folder")
@@ -247,7 +246,7 @@ class ProgramProcess:
         self._process = await asyncio.create_subprocess_exec(
             *command(self._plan, self._state / "program"),
             stdin=asyncio.subprocess.DEVNULL,
-            env={**os.environ, VARIABLE: str(job)},
+            env={name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN} | {VARIABLE: str(job)},
         )
         self._watching = asyncio.create_task(self._watch(self._process))
 
@@ -296,7 +295,7 @@ class ProgramProcess:
             "epochs": training.local_epochs if trains and not training.local_steps else 0,
             "steps": training.local_steps or 0 if trains else 0,
             "learning_rate": training.optimizer.rate(max(1, task.round), self._plan.rounds.count),
-            "seed": seed_of(self._plan.seed, self._job.site, task.round),
+            "seed": seed_of(self._plan.seed, self._job.site, task.round) % 2**32,  # NumPy takes no larger one
         }
 
     def _send(self, **message: Any) -> None:
