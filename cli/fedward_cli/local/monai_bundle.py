@@ -30,7 +30,7 @@ def load_network():
     config.read_config(FOLDER / "configs" / "{config}")
     config["bundle_root"] = str(FOLDER)
     network = config.get_parsed_content("network_def")
-    network.load_state_dict(load_file(FOLDER / "models" / "model.safetensors"))
+    network.load_state_dict(network.state_dict() | load_file(FOLDER / "models" / "model.safetensors"))
     return network.eval()
 
 
@@ -114,7 +114,8 @@ def _inference(plan: Plan, network: Network) -> dict[str, Any]:
         "imports": ["$import torch", "$from safetensors.torch import load_file"],
         "network_def": {"_target_": f"monai.networks.nets.{network.name}", **implied, **network.args},
         "network": "$@network_def.to(@device)",
-        "weights": "$@network.load_state_dict(load_file(@bundle_root + '/models/model.safetensors'))",
+        "trained": "$load_file(@bundle_root + '/models/model.safetensors')",
+        "weights": "$@network.load_state_dict(@network.state_dict() | @trained)",
         "preprocessing": {
             "_target_": "Compose",
             "transforms": [

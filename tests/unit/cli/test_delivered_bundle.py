@@ -22,6 +22,13 @@ def plan(documents):
 def bundle(plan, tmp_path):
     """The bundle, with a network of random weights in it."""
     from monai.networks.nets import UNet
+
+    network = UNet(spatial_dims=3, in_channels=4, out_channels=3, **ARGS)
+    return deliver(plan, network, tmp_path)
+
+
+def deliver(plan, network, tmp_path):
+    """Write a bundle with the floating-point tensors of a network, as they are exchanged."""
     from safetensors.torch import save_file
 
     for name, text in bundle_files(plan).items():
@@ -30,7 +37,7 @@ def bundle(plan, tmp_path):
         path.write_text(text)
     weights = tmp_path / "bundle" / "models" / "model.safetensors"
     weights.parent.mkdir()
-    save_file(UNet(spatial_dims=3, in_channels=4, out_channels=3, **ARGS).state_dict(), weights)
+    save_file({name: each for name, each in network.state_dict().items() if each.is_floating_point()}, weights)
     return tmp_path / "bundle"
 
 
@@ -43,6 +50,16 @@ def test_the_loader_gives_the_trained_network(bundle):
     with torch.no_grad():
         assert network(torch.zeros(1, 4, 16, 16, 16)).shape == (1, 3, 16, 16, 16)
     assert not network.training
+
+
+@pytest.mark.torch
+def test_the_loader_adds_the_integer_buffers_of_a_network(plan, tmp_path):
+    from monai.networks.nets import SwinUNETR
+
+    small = {"feature_size": 12, "depths": [1] * 4, "num_heads": [1] * 4}
+    plan = plan.model_copy(update={"model": Model(network=Network(name="SwinUNETR", args=small))})
+    folder = deliver(plan, SwinUNETR(in_channels=4, out_channels=3, **small), tmp_path)
+    assert runpy.run_path(str(folder / "load.py"))["load_network"]().swinViT
 
 
 def test_channels_are_named_in_the_order_of_the_modalities(plan):
