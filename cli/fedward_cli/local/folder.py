@@ -150,6 +150,8 @@ class _AttemptRecord(Record):
     """`attempt.json`."""
 
     attempt: AttemptNumber
+    data: dict[str, str] | None = None
+    """The folder of each site's data."""
 
 
 def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
@@ -163,18 +165,18 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
     Raises:
         InputError: the folder contains a run of another plan, or is damaged.
     """
-    number = 0
+    last = None
     if folder.plan.exists():
         before = folder.read_plan()
         if folder.attempt.exists():
-            number = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt)).attempt
+            last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
         plan = job.plan(before.job.uid)
         if plan != before:
             old, new = plan_fields(before), plan_fields(plan)
             changed = sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
             raise InputError(
                 f"{folder.out}: contains a run of another plan; choose another --out, or restore the job:",
-                *(f"  {name}: was {old.get(name)!s:.60}, is {new.get(name)!s:.60}" for name in changed[:10]),
+                *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),
             )
     else:
         plan = job.plan(str(uuid.uuid4()))
@@ -182,9 +184,17 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             folder.weights.unlink(missing_ok=True)
             folder.weights.symlink_to(job.weights)
         write_file(folder.plan, plan.canonical())
-    attempt = Attempt(plan, number + again)
-    write_file(folder.attempt, _AttemptRecord(attempt=attempt.number).model_dump_json())
+    data = {site: str(job.data_folder(site)) for site in plan.sites}
+    if last is not None and last.data not in (None, data):
+        changes = (f"  {site}: was {path}, is {data[site]}" for site, path in (last.data or {}).items())
+        raise InputError(f"{folder.out}: contains a run on other data; choose another --out:", *changes)
+    attempt = Attempt(plan, (last.attempt if last else 0) + again)
+    write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data).model_dump_json())
     return attempt
+
+
+def _difference(name: str, old: object, new: object) -> str:
+    return f"  {name}: changed" if ".files." in name else f"  {name}: was {old!s:.60}, is {new!s:.60}"
 
 
 def plan_fields(plan: Plan) -> dict[str, Any]:

@@ -55,6 +55,15 @@ def test_another_plan_is_refused_with_the_differences(folder, documents, good, w
     )
 
 
+def test_other_data_are_refused(folder, good, write):
+    before = load_job(write(good))
+    begin(folder, before)
+    with pytest.raises(InputError, match="contains a run on other data") as error:
+        begin(folder, load_job(write(good.replace("data/north", "data/new"))))
+    root = before.path.parent / "data"
+    assert error.value.messages[1] == f"  north: was {root / 'north'}, is {root / 'new'}"
+
+
 def test_a_folder_in_use_is_refused(folder):
     with locked(folder), pytest.raises(InputError, match="another `fedward run` is using it"), locked(folder):
         pass
