@@ -170,6 +170,8 @@ def load_job(
         overrides = [f"sites={json.dumps({'names': sorted(folders)})}", *overrides]
     for override in overrides:
         _apply_override(jobs[0], override)
+    if isinstance(spec := jobs[0].get("spec"), dict) and spec.get("sites") == {}:
+        raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
     found = _validate(path, documents)
     job = next(each for each in found if isinstance(each, FederatedJob))
     if folders:

@@ -30,6 +30,8 @@ def parse_sites(options: Sequence[str]) -> dict[str, Path]:
         folder = Path(text).expanduser()
         if not (name and text):
             raise InputError(f"--site {option}: must look like --site north=data/north")
+        if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
+            raise InputError(f"--site {option}: use lower-case letters, digits and hyphens in the name")
         if name in folders:
             raise InputError(f"--site {option}: there is a second site of this name")
         if not folder.is_dir():
@@ -96,10 +98,13 @@ def _data_of(folder: Path) -> dict[str, Any]:
     try:
         found = json.loads(file.read_text(encoding="utf-8"))
         channels = found.get("channel_names") or found["modality"]
-        # nnU-Net maps names to values, Decathlon values to names.
-        labels = [value if name.isdecimal() else name for name, value in found["labels"].items()]
-        wanted = [each for each in labels if each.lower() not in ("background", "ignore")]
-        regions = {metric_name(each)[:32]: [each] for each in wanted}
+        regions: dict[str, list[str]] = {}
+        for label, value in found["labels"].items():
+            if isinstance(value, str) and label.isdecimal():  # nnU-Net maps names to values, Decathlon values to names
+                label, value = value, label
+            if value not in (0, "0") and label.lower() not in ("background", "ignore"):
+                region = metric_name(label)[:28]  # without letters of other scripts, so two can be the same
+                regions[f"{region}_{len(regions) + 1}" if region in regions else region] = [label]
         names = [channels[key] for key in sorted(channels, key=int)]
     except (ValueError, KeyError, TypeError, AttributeError) as error:
         raise InputError(f"{file}: has no valid channels and labels: {error!r}") from error
@@ -116,6 +121,8 @@ def _program_files(program: Path) -> dict[str, str]:
     while pending:
         path = pending.pop()
         key = ".".join(path.relative_to(program.parent).parts)
+        if not re.fullmatch(r"[-._a-zA-Z0-9]+", key):
+            raise InputError(f"{path}: rename it with letters, digits, hyphens and underscores only")
         if key in files:
             continue
         try:

@@ -27,13 +27,13 @@ def read_bundle(folder: Path) -> dict[str, str]:
         RefusedError: BUNDLE_INVALID: there is no configuration, or the files are too large.
     """
     files = {}
-    for path in sorted((folder / "configs").glob("*")):
+    for path in sorted((folder / "configs").glob("[!.]*")):  # macOS adds files such as ._train.json
         if path.suffix in (".json", ".yaml", ".yml", ".conf") and not is_case_list(text := path.read_text("utf-8")):
             files[path.name] = text
     if not files:
         raise RefusedError(Reason.BUNDLE_INVALID, f"{folder} is no MONAI bundle: it has no configuration in configs/")
     scripts = folder / "scripts"
-    for path in sorted(scripts.rglob("*.py")):
+    for path in sorted(scripts.rglob("[!.]*.py")):
         files[".".join(path.relative_to(scripts).parts)] = path.read_text("utf-8")
     nbytes = sum(len(text.encode()) for text in files.values())
     if nbytes > MOST_NBYTES:

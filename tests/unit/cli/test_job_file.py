@@ -165,8 +165,9 @@ def test_a_program_includes_the_modules_that_it_imports(tmp_path, sites):
     [
         {"modality": {"0": "CT"}, "labels": {"0": "background", "1": "liver", "2": "hepatic vessel"}},
         {"channel_names": {"0": "CT"}, "labels": {"Background": 0, "liver": 1, "hepatic vessel": 2, "ignore": 3}},
+        {"channel_names": {"0": "CT"}, "labels": {"background": "0", "liver": "1", "hepatic vessel": "2"}},
     ],
-    ids=["Decathlon", "nnU-Net"],
+    ids=["Decathlon", "nnU-Net", "nnU-Net with quoted values"],
 )
 def test_a_data_set_configures_the_segmentation(description, sites):
     (sites["north"] / "dataset.json").write_text(json.dumps(description))
@@ -177,12 +178,31 @@ def test_a_data_set_configures_the_segmentation(description, sites):
     assert plan.data.regions == {"liver": ("liver",), "hepatic_vessel": ("hepatic vessel",)}
 
 
+def test_labels_in_another_script_stay_apart(sites):
+    description = {"channel_names": {"0": "CT"}, "labels": {"背景": 0, "肝脏": 1, "肿瘤": 2, "1": 3}}
+    (sites["north"] / "dataset.json").write_text(json.dumps(description))
+    regions = load_job(None, (), sites).plan().data.regions
+    assert list(regions.values()) == [("肝脏",), ("肿瘤",), ("1",)]
+
+
+def test_a_program_without_sites_is_refused(tmp_path):
+    (tmp_path / "train.py").write_text("import fedward; fedward.connect({})")
+    with pytest.raises(InputError, match="add --site NAME=DIR"):
+        load_job(tmp_path / "train.py")
+
+
+def test_an_empty_spec_is_refused(write):
+    with pytest.raises(InputError, match="spec: "):
+        load_job(write("{apiVersion: fedward.io/v1alpha1, kind: FederatedJob, metadata: {name: a}, spec: }"))
+
+
 @pytest.mark.parametrize(
     ("name", "text", "message"),
     [
         ("train.py", "import torch", "never calls fedward.connect()"),
         ("train.py", "if:", "train.py: line 1: invalid syntax"),
         ("job.yaml", "", "takes no arguments"),
+        ("my train.py", "", "my train.py: rename it"),
     ],
 )
 def test_a_source_that_cannot_take_part_is_refused(name, text, message, tmp_path, sites):
@@ -193,7 +213,12 @@ def test_a_source_that_cannot_take_part_is_refused(name, text, message, tmp_path
 
 @pytest.mark.parametrize(
     ("options", "message"),
-    [(["c"], "must look like"), (["b=nowhere"], "there is no folder nowhere"), (["a=/", "a=/"], "second site")],
+    [
+        (["c"], "must look like"),
+        (["B_1=/"], "use lower-case letters"),
+        (["b=nowhere"], "there is no folder nowhere"),
+        (["a=/", "a=/"], "second site"),
+    ],
 )
 def test_a_wrong_site_option_is_named(options, message):
     with pytest.raises(InputError, match=message):

@@ -17,8 +17,9 @@ def write(folder, files):
 
 def test_bundle_files_are_restored_to_their_folders(tmp_path):
     files = {"configs/train.yaml": "a: 1", "configs/logging.conf": "", "scripts/nets/unet.py": "x = 1"}
+    others = ("models/model.pt", "LICENSE", "docs/README.md", "configs/._train.yaml", "scripts/nets/._unet.py")
 
-    read = read_bundle(write(tmp_path, files | {"models/model.pt": "0", "LICENSE": "", "docs/README.md": ""}))
+    read = read_bundle(write(tmp_path, files | dict.fromkeys(others, "0")))
 
     assert sorted(read) == ["logging.conf", "nets.unet.py", "train.yaml"]
     assert {str(path_in_bundle(key)): text for key, text in read.items()} == files
