@@ -101,7 +101,11 @@ class Masking:
         """
         path = self._path(token, step.round)
         request = step.SerializeToString(deterministic=True)
-        if step.step == Step.ADVERTISE_KEYS and not path.exists():
+        # The last round with keys; this file outlives the job's secrets, which the hub can have deleted.
+        latest, current = path.parent.with_suffix(".latest"), [token.attempt, step.round]
+        is_new = not latest.exists() or current > json.loads(latest.read_bytes())
+        # With a second set of keys a site would sign a second set of updates, and the hub could unmask a single one.
+        if step.step == Step.ADVERTISE_KEYS and is_new:
             rmtree(path.parent, ignore_errors=True)
             names = ("mask_key", "sharing_key", "signing_key", "seed")
             state = _Round(**{name: secrets.token_bytes(32) for name in names})
@@ -120,6 +124,8 @@ class Masking:
                 raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail) from error
             state.steps[step.step], state.posts[step.step] = request, post
             write_file(path, state.model_dump_json())
+            if is_new:  # after the secrets: a crash in between loses only keys that were never sent
+                write_file(latest, json.dumps(current))
             async with self._changed:
                 self._changed.notify_all()
         return pb.MaskingPost(round=step.round, step=step.step, data=state.posts[step.step])
@@ -143,10 +149,11 @@ class Masking:
 
     def peers(self, token: JobToken, round_number: int) -> dict[str, JsonValue]:
         """Return the sites that the round's masks were agreed with, and the SHA-256 of their certificates."""
-        posts = _read(self._path(token, round_number)).received(Step.SHARE_KEYS)
+        state = _read(self._path(token, round_number))
+        posts = state.received(Step.SHARE_KEYS)
         certificates = {
-            site: x509.load_pem_x509_certificate(pb.MaskingKeys.FromString(post).certificate)
-            for site, post in sorted(posts.items())
+            site: x509.load_pem_x509_certificate(pb.MaskingKeys.FromString(posts[site]).certificate)
+            for site in sorted(state.received(Step.MASK))
         }
         return {site: each.fingerprint(hashes.SHA256()).hex() for site, each in certificates.items()}
 

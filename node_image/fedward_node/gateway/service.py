@@ -108,8 +108,8 @@ class Gateway:
             OSError: the disk is broken.
         """
         jobs = self._plans.sweep(now)
+        self._masking.sweep({job.uid for job in jobs})  # first: only its release shows that a mask was used
         self._submissions.sweep({job.uid for job in jobs})
-        self._masking.sweep({job.uid for job in jobs})
         self._metrics.sweep(jobs)
 
     async def attend(self, _: object, context: AttendContext) -> None:

@@ -197,6 +197,8 @@ class Submissions:
 
         if is_secure:
             header.masked_samples, header.samples, header.report.steps = release.masked_samples, 0, 0
+            # The exact mean would reveal its denominator, the number of steps.
+            header.report.train_loss = float(f"{header.report.train_loss:.3g}")
         call = submitter(channel)()
         try:
             return await send_update(call, header, partial(chunks, plan.transport.compression), metrics.up.inc)

@@ -200,6 +200,12 @@ async def test_sites_without_a_common_model_and_range_have_no_sum(opened, model,
         opened.mean(submitted)
 
 
+async def test_sites_lost_before_the_masks_are_agreed_are_no_peers(opened):
+    keys = await opened.ask_all(Step.ADVERTISE_KEYS, SITES)
+    await opened.ask(SITE, Step.MASK, await opened.ask_all(Step.SHARE_KEYS, SITES[:3], keys))
+    assert tuple(opened.sites[SITE].peers(opened.token(SITE), 1)) == SITES[:3]
+
+
 async def test_sites_trust_each_other_while_the_authority_is_replaced(opened):
     both = (opened.authority, Authority.create(FEDERATION, datetime.now(UTC)))
     for authority in both:
@@ -294,6 +300,24 @@ async def leave_the_site_out_of_the_shares(opened):
     await opened.ask(SITE, Step.MASK, {site: post for site, post in shares.items() if site != SITE})
 
 
+async def get_other_keys_by_returning_to_a_round(opened):
+    for opened.round in (1, 2, 1):
+        await opened.ask(SITE, Step.ADVERTISE_KEYS)
+
+
+async def get_other_keys_by_returning_to_an_attempt(opened):
+    for opened.attempt in (1, 2, 1):
+        await opened.ask(SITE, Step.ADVERTISE_KEYS)
+
+
+async def get_other_keys_by_ending_the_job(opened):
+    await opened.ask(SITE, Step.ADVERTISE_KEYS)
+    opened.sites[SITE].forget(PLAN.job.uid)
+    opened.sites[SITE] = Masking(opened.folder / SITE, opened.certify(SITE, opened.authority))
+    opened.sites[SITE].sweep(())
+    await opened.ask(SITE, Step.ADVERTISE_KEYS)
+
+
 async def skip_the_beginning(opened):
     await opened.ask(SITE, Step.CHECK_CONSISTENCY, dict.fromkeys(SITES, b"d"))
 
@@ -309,6 +333,9 @@ async def skip_the_beginning(opened):
         add_a_site_of_its_own,
         exchange_the_keys_of_a_site,
         leave_the_site_out_of_the_shares,
+        get_other_keys_by_returning_to_a_round,
+        get_other_keys_by_returning_to_an_attempt,
+        get_other_keys_by_ending_the_job,
         skip_the_beginning,
     ],
 )
@@ -346,7 +373,9 @@ async def test_of_two_updates_under_the_same_masks_only_the_first_is_sent(site, 
     stream = await site.connect()
     assert (await hub.receive("hello")).training_cases == 0
     await opened.agree()
-    receipts = [(await site.submit(make_update(seed))).receipt for seed in (1, 2)]
+    updates = [make_update(seed) for seed in (1, 2)]
+    updates[0].header.report.train_loss = 10 / 27
+    receipts = [(await site.submit(update)).receipt for update in updates]
     assert list(tmp_path.rglob("masking/*/*.json"))
     hub.send(pb.HubMessage(finish=pb.Finish()))
     await stream.done_writing()
@@ -355,7 +384,7 @@ async def test_of_two_updates_under_the_same_masks_only_the_first_is_sent(site, 
     assert not list(tmp_path.rglob("masking/*/*.json"))  # else the hub could ask for the round again
     assert receipts[0] == receipts[1]
     (header,) = hub.headers
-    assert (header.samples, header.report.steps) == (0, 0)
+    assert (header.samples, header.report.steps, header.report.train_loss) == (0, 0, 0.37)
     assert header.masked_samples != make_update().header.samples
     (record,) = site.audit.of("update")
     assert record["samples"] == 20
