@@ -10,10 +10,13 @@ import signal
 import time
 from datetime import UTC, datetime
 
+import numpy as np
 import pytest
 from cryptography import x509
-from tests.e2e.installation import RESEARCH, ended, has_successor, pods, volume
+from tests.e2e.installation import RESEARCH, ROOT, ended, has_successor, pods, volume
 from tests.kube.waiting import PATIENCE_S, wait_until
+
+from fedward_protocol.tensors import read_tensors
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
@@ -94,6 +97,35 @@ def test_a_job_completes_after_losing_a_component(running, part, how):
     federation.seconds[f"{part} back after {how.__name__}"] = time.monotonic() - started
     assert federation.status(name)["attempt"] == 1
     completes(federation, name)
+
+
+def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(federation, tmp_path):
+    hub, pause = federation.hub, federation.folder / "data/north/pause"
+    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
+    hub.kubectl("create", "configmap", "pausing", "-n", RESEARCH, *files)
+    program = {"script": {"configMap": "pausing", "entry": "pausing_program.py"}}
+
+    def model_of(name):
+        completes(federation, name)
+        federation.fedward(hub, "report", name, "-n", RESEARCH, "--out", str(tmp_path / name))
+        hub.kubectl("delete", "fjob", name, "-n", RESEARCH)
+        return read_tensors(tmp_path / name / "model.safetensors")
+
+    pause.touch()
+    federation.apply("masked", model=program, **SECURE)
+    federation.wait_for_round("masked", 2)
+    # Another site's update shows that the masks are agreed.
+    releases = volume(hub, "west", "fedward-gateway-state") / "releases"
+    wait_until("a masked update has arrived", lambda: list(releases.glob("*/1-2-masked.receipt")))
+    for component in ("gateway", "trainer"):
+        kill(federation.hospital, "north", component)
+    pause.unlink()
+    masked = model_of("masked")
+
+    federation.apply("plain", model=program, rounds=SECURE["rounds"], aggregation={"algorithm": "FedAvg"})
+    for name, values in model_of("plain").items():
+        np.testing.assert_allclose(masked[name], values, atol=1e-4)
+        assert not np.array_equal(masked[name], values)
 
 
 @pytest.mark.parametrize("seconds", [60, pytest.param(600, marks=pytest.mark.slow)])
