@@ -77,7 +77,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.JOB_TOKEN_FORGED: "the job token's signature is not the site operator's",
     Reason.JOB_TOKEN_EXPIRED: "the job token is not valid at this time",
     Reason.JOB_TOKEN_MISMATCH: "the job token is for another job, attempt or site",
-    Reason.PLAN_MISMATCH: "the plan is not the one in the job token",
+    Reason.PLAN_MISMATCH: "the plan is not the job's",
     Reason.PLAN_UNKNOWN: "the gateway has not received this job's plan; send a hello first",
     Reason.JOB_UNKNOWN: "no such job here",
     Reason.OLD_ATTEMPT: "the job has been restarted since; this belongs to an older attempt",

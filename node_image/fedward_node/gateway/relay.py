@@ -87,17 +87,23 @@ class Plans:
     A file's modification time is when the last token for its plan expires.
     """
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, state: Path) -> None:
+        self._folder, self._digests = state / "plans", state / "plan-digests"
 
     def add(self, token: JobToken, text: bytes) -> Plan:
         """Check a trainer's plan against its token, and store it.
 
         Raises:
-            RefusedError: PLAN_MISMATCH.
+            RefusedError: PLAN_MISMATCH, also if the job had another plan before.
             OSError: it cannot be written.
         """
         plan = _read_plan(token, text)
+        # Never deleted: with a second plan, such as one with a lower quorum, the hub could unmask a single update.
+        first = self._digests / hashlib.sha256(token.job.uid.encode()).hexdigest()
+        if not first.exists():
+            write_file(first, token.plan_digest)
+        elif first.read_text() != token.plan_digest:
+            raise RefusedError(Reason.PLAN_MISMATCH, "the job had another plan before; start a new job")
         path = self._path(token)
         expires = token.expires.timestamp()
         if path.exists():

@@ -79,7 +79,7 @@ class Gateway:
         self._identity, self._operator_key = certificates.current().identity, operator_key
         self._metrics = metrics
         self._audit = JobAudit(append, metrics.audit_entries.inc)
-        self._plans = Plans(state / "plans")
+        self._plans = Plans(state)
         self._aggregators = Aggregators(certificates.current)
         self._masking = Masking(state / "masking", certificates.current)
         self._submissions = Submissions(state, self._masking, self._audit, metrics)

@@ -86,6 +86,14 @@ async def test_a_trainer_cannot_change_the_plans_filters(make_site, hub):
     assert hub.received.empty()
 
 
+async def test_the_hub_cannot_change_the_plan_of_a_job(site):
+    (await site.connect()).cancel()
+    await site.restart()
+    site.gateway.sweep(site.token().expires + KEPT_AFTER_EXPIRY)
+    site.plan = site.plan.model_copy(update={"training": site.plan.training.model_copy(update={"weight_cap": 7})})
+    assert await refusal_of(site.connect()) is Reason.PLAN_MISMATCH
+
+
 async def test_models_and_updates_need_a_token_of_their_job(connected_site, hub, model, make_update):
     async def header():
         yield pb.UpdatePart(header=make_update().header)

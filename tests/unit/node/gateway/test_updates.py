@@ -176,11 +176,13 @@ async def test_without_filters_too_nothing_leaves_before_it_is_recorded(connecte
     assert hub.headers == []
 
 
-async def test_a_spent_budget_and_an_unfiltered_update_with_a_budget_are_refused(
-    make_private, make_site, hub, make_update
-):
+async def test_an_update_beyond_the_budget_is_refused(make_private, hub, make_update):
     site = await make_private(epsilon=0.001)
     assert (await site.submit(make_update())).refusal.reason == Reason.BUDGET_SPENT
+    assert (hub.headers, site.audit.of("update")) == ([], [])
+
+
+async def test_an_unfiltered_update_with_a_budget_is_refused(make_site, hub, make_update):
     site = await make_site(budget=Budget(epsilon=8.0, delta=1e-5))
     (await site.connect()).cancel()
     assert (await site.submit(make_update())).refusal.reason == Reason.BUDGET_SPENT
