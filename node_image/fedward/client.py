@@ -281,8 +281,8 @@ class Task:
             delta: likewise.
 
         Raises:
-            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
-                `training_cases`, `evaluation.metric` is not among the metrics, or the task was submitted before.
+            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1,
+                `evaluation.metric` is not among the metrics, or the task was submitted before.
         """
         if self._is_answered:
             detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
@@ -293,9 +293,6 @@ class Task:
         if self.trains:
             if samples < 1:
                 raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
-            if 0 < (announced := self._federation.training_cases) < samples:
-                detail = f"task.submit() got samples={samples}, but training_cases is {announced}; count each case once"
-                raise RefusedError(Reason.TRAINING_FAILED, detail)
             self._write(_arrays(model))
         self._enter(self._stage)
         result = {"samples": int(samples), "metrics": means, "steps": int(steps), "loss": float(loss)}
