@@ -6,10 +6,19 @@ import hashlib
 import json
 import math
 import re
-from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
 
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, JsonValue, StringConstraints, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    JsonValue,
+    PrivateAttr,
+    StringConstraints,
+    model_validator,
+)
 from pydantic.alias_generators import to_camel
 
 if TYPE_CHECKING:
@@ -551,6 +560,7 @@ class Plan(Frozen):
     evaluation: Evaluation = Evaluation()
     transport: Transport = Transport()
     active_deadline_s: Annotated[float, Field(gt=0)] | None = None
+    _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")
     def _sums_hide_their_parts(self) -> Plan:
@@ -559,7 +569,13 @@ class Plan(Frozen):
         return self
 
     def canonical(self) -> bytes:
-        """Serialise to the one JSON text that the digest is taken over: sorted keys, no spaces, UTF-8."""
+        """Return the bytes that the digest is taken over.
+
+        A plan that was read keeps its bytes, so that a release with more fields gives it the same digest. A new plan is
+        JSON with sorted keys and no spaces, in UTF-8.
+        """
+        if self._stored is not None:
+            return self._stored
         document = self.model_dump(mode="json", by_alias=True)
         return json.dumps(document, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
 
@@ -574,4 +590,17 @@ class Plan(Frozen):
         Raises:
             pydantic.ValidationError: the text is not a plan.
         """
-        return cls.model_validate_json(text)
+        plan = cls.model_validate_json(text)
+        plan._stored = bytes(text)
+        return plan
+
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Copy the plan; a changed copy is a new plan with a digest of its own."""
+        copy = super().model_copy(update=update, deep=deep)
+        if update:
+            copy._stored = None
+        return copy
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the settings, however they were stored."""
+        return isinstance(other, Plan) and self.__dict__ == other.__dict__
