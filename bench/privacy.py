@@ -15,9 +15,9 @@ from torch.nn.utils import parameters_to_vector, vector_to_parameters
 
 from bench import Row
 from fedward_cli.phantom import SITES, grow_tumour, scan, warp_atlas
+from fedward_imaging.evaluation.scores import dice
 from fedward_node.trainer.programs import segmentation
 from fedward_node.trainer.programs.dp_sgd import DpSgd
-from fedward_node.trainer.programs.scores import dice
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, Plan, Rounds, Training
 
 PATIENTS, HELD_OUT, SEEDS, ROUNDS = (20, 320, 1280), 24, 3, 5

@@ -6,8 +6,8 @@ import json
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
-from fedward_node.trainer.datasets.layouts import region_names
-from fedward_node.trainer.programs.preprocessing import OVERLAP, preprocessing
+from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import Network, Plan
 

@@ -49,7 +49,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(chosen: argparse.Namespace) -> int:
     # torch and MONAI take seconds to import, so a subcommand that needs them imports them itself.
     if chosen.command == "inspect":
-        from fedward_node.trainer.datasets.dataset import inspect
+        from fedward_imaging.datasets.dataset import inspect
 
         found = inspect(chosen.data, chosen.format)
         chosen.report.write_text(found.write())

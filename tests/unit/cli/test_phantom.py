@@ -9,7 +9,7 @@ import pytest
 
 from fedward_cli.errors import InputError
 from fedward_cli.phantom import ENHANCING, SITES, write_sites
-from fedward_node.trainer.datasets.dataset import load
+from fedward_imaging.datasets.dataset import load
 from fedward_protocol.plan import Data
 
 SIZE = 16

@@ -22,12 +22,12 @@ import torch
 from numpy.typing import NDArray
 
 import fedward
-from fedward_node.trainer.datasets.dataset import Scan, Split, load, patients_of, read_labels, read_scan, region_codes
-from fedward_node.trainer.datasets.layouts import Case, Folder, region_names, wanted_channels
-from fedward_node.trainer.programs.device import prepare_device
+from fedward_imaging.datasets.dataset import Scan, Split, load, patients_of, read_labels, read_scan, region_codes
+from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
+from fedward_imaging.device import prepare_device
+from fedward_imaging.evaluation.scores import dice, score
+from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_node.trainer.programs.dp_sgd import DpSgd, check_layers
-from fedward_node.trainer.programs.preprocessing import OVERLAP, preprocessing
-from fedward_node.trainer.programs.scores import dice, score
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Network, Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError

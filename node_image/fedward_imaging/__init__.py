@@ -1,0 +1,1 @@
+"""Everything about images: reading, checking, training, scoring and prediction. No gRPC, no Kubernetes."""

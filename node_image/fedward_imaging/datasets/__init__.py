@@ -1,0 +1,1 @@
+"""Layouts of data sets, their checks and their split."""

@@ -1,0 +1,70 @@
+"""Choose the device that a program trains on."""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import torch
+
+_DRIVERS = ("/dev/nvidiactl", "/dev/kfd")
+"""Device files of NVIDIA's and AMD's drivers."""
+_QUOTA = Path("/sys/fs/cgroup/cpu.max")
+
+_log = logging.getLogger(__name__)
+
+
+def prepare_device() -> tuple[torch.device, int]:
+    """Choose a GPU if there is one, and make torch compute repeatably.
+
+    Returns:
+        The device, and the number of threads.
+    """
+    device = torch.device("cuda" if torch.cuda.is_available() else "cpu")
+    allocated = allocated_gpu(os.environ, os.path.exists)
+    if device.type == "cpu" and allocated is not None:
+        _log.error(
+            "a GPU was allocated (%s), but PyTorch finds none, so training runs on the CPU, many times slower; check "
+            "the policy's gpus.runtimeClassName, and that the node's driver is new enough for CUDA %s",
+            allocated,
+            torch.version.cuda or "(this PyTorch has none: the image is built for CPUs)",
+        )
+    quota = _QUOTA.read_text() if _QUOTA.is_file() else ""
+    threads = thread_count(os.environ, len(os.sched_getaffinity(0)), quota)
+    torch.set_num_threads(threads)
+    # Some 3D operations have no deterministic form on a GPU; there they only warn.
+    torch.use_deterministic_algorithms(True, warn_only=device.type == "cuda")
+    torch.backends.cudnn.benchmark = False
+    return device, threads
+
+
+def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
+    """Return the sign that this process was allocated a GPU; None without one.
+
+    Args:
+        environment: NVIDIA's device plugin names the GPUs in it; "all" comes from an image and allocates none.
+        exists: returns whether a file exists.
+    """
+    named = environment.get("NVIDIA_VISIBLE_DEVICES", "")
+    if named not in ("", "void", "none", "all"):
+        return f"NVIDIA_VISIBLE_DEVICES={named}"
+    return next((node for node in _DRIVERS if exists(node)), None)
+
+
+def thread_count(environment: Mapping[str, str], cores: int, quota: str) -> int:
+    """Return the number of threads; torch by itself counts the machine's cores, not the container's.
+
+    Args:
+        environment: OMP_NUM_THREADS in it takes precedence.
+        cores: CPUs that this process may be scheduled on.
+        quota: contents of the control group's cpu.max ("max 100000" or "250000 100000"), or nothing.
+    """
+    wanted = environment.get("OMP_NUM_THREADS", "")
+    if wanted.isdigit() and int(wanted) > 0:
+        return int(wanted)
+    limit, _, period = quota.strip().partition(" ")
+    if limit.isdigit() and period.isdigit():
+        return max(1, min(cores, int(limit) // int(period)))
+    return max(1, cores)

@@ -1,0 +1,1 @@
+"""Image files to arrays with geometry, and back."""
