@@ -25,7 +25,8 @@ if TYPE_CHECKING:
     import numpy as np
 
 MOST_METRICS = 64
-"""In one report, and over all reports of a job."""
+"""In one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
+MOST_REGIONS = 512
 
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.\-]{0,63}")
 
@@ -40,13 +41,13 @@ def metric_name(name: str) -> str:
     return re.sub(r"[^A-Za-z0-9_.\-]", "_", name if re.match("[A-Za-z]", name) else f"m_{name}")[:64]
 
 
-def first_names(known: frozenset[str], reported: Iterable[str]) -> frozenset[str]:
-    """Add reported metric names to the known ones, in alphabetical order and up to 64 in total.
+def first_names(known: frozenset[str], reported: Iterable[str], most: int = MOST_METRICS) -> frozenset[str]:
+    """Add reported metric names to the known ones, in alphabetical order and up to `most` in total.
 
     Trainers choose the names, and Prometheus stores a series for each, so their number must be limited.
     """
     new = sorted(set(reported) - known)
-    return known.union(new[: MOST_METRICS - len(known)])
+    return known.union(new[: most - len(known)])
 
 
 def seed_of(seed: int, *purpose: str | int) -> int:
@@ -65,8 +66,12 @@ def generator(seed: int, *purpose: str | int) -> np.random.Generator:
 Name = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")]
 """A Kubernetes name: at most 63 lower-case letters, digits and hyphens."""
 
-Voxels = Annotated[int, Field(ge=8, le=1024)]
+Voxels = Annotated[int, Field(ge=1, le=2048)]
 Millimetres = Annotated[float, Field(gt=0, le=100)]
+
+RegionName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")]
+Axis = Annotated[int, Field(ge=0, le=2)]
+"""Of a volume: 0 left to right, 1 posterior to anterior, 2 inferior to superior. Of a 2D image: 0 across, 1 down."""
 
 Encoding = Literal["fp32", "fp16"]
 
@@ -85,6 +90,11 @@ class Frozen(BaseModel):
         allow_inf_nan=False,
         defer_build=True,  # each process would build a validator for each class at its start, but uses one or two
     )
+
+
+def _is_unset(value: object) -> bool:
+    """Leave an unset field out of the stored plan: sites of earlier releases refuse fields that they do not have."""
+    return value is None
 
 
 class JobIdentity(Frozen):
@@ -162,6 +172,13 @@ class Model(Frozen):
         return self.bundle is None and self.script is None
 
 
+class LabelValue(Frozen):
+    """The value of a region in a predicted label map."""
+
+    region: Annotated[RegionName, Field(description="A key of data.regions")]
+    value: Annotated[int, Field(ge=1, le=65535, description="Its value in the label map")]
+
+
 class Data(Frozen):
     """What each site trains on; the site's policy maps `dataset` to a volume."""
 
@@ -177,12 +194,12 @@ class Data(Frozen):
     regions: (
         Annotated[
             dict[
-                Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")],
+                RegionName,
                 Annotated[tuple[Annotated[str, Field(max_length=64)], ...], Field(min_length=1, max_length=64)],
             ],
             Field(
                 min_length=1,
-                max_length=128,
+                max_length=MOST_REGIONS,
                 description="What to segment: each region by the names of its labels in dataset.json; "
                 "BraTS' wt, tc and et where left out",
             ),
@@ -207,6 +224,17 @@ class Data(Frozen):
         Literal["skip", "stop"],
         Field(description="Whether a case that cannot be read is left out and counted, or stops the site"),
     ] = "skip"
+    label_values: (
+        Annotated[
+            tuple[LabelValue, ...],
+            Field(
+                min_length=1,
+                max_length=MOST_REGIONS,
+                description="Values in predicted label maps; where regions overlap, a later one covers an earlier one",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
 
 
 class Optimizer(Frozen):
@@ -254,6 +282,45 @@ class DifferentialPrivacy(Frozen):
         return self
 
 
+class Normalization(Frozen):
+    """How the intensities of one channel are scaled."""
+
+    method: Annotated[
+        Literal["zscore", "nonzero", "window"],
+        Field(
+            description="zscore: each scan to mean 0 and deviation 1; nonzero: the same over its non-zero voxels; "
+            "window: clip to lower and upper, subtract mean and divide by std, for calibrated values such as CT"
+        ),
+    ]
+    lower: Annotated[float, Field(description="Lower end of the window")] = -1000.0
+    upper: Annotated[float, Field(description="Upper end of the window")] = 1000.0
+    mean: Annotated[float, Field(description="Subtracted after clipping to the window")] = 0.0
+    std: Annotated[float, Field(gt=0, description="Divisor after clipping to the window")] = 500.0
+
+    @model_validator(mode="after")
+    def _window_has_a_width(self) -> Normalization:
+        if self.lower >= self.upper:
+            raise ValueError("lower must be below upper")
+        return self
+
+
+class Augmentation(Frozen):
+    """Random changes of training crops, besides mirroring."""
+
+    probability: Annotated[
+        float, Field(ge=0, le=1, description="Of rotation with scaling, of gamma and of noise, each by itself")
+    ] = 0.2
+    rotation: Annotated[
+        float, Field(ge=0, le=180, description="Largest angle in degrees; thick slices turn only in their plane")
+    ] = 0.0
+    scaling: Annotated[float, Field(ge=0, le=0.5, description="Largest relative change of size")] = 0.0
+    gamma: Annotated[float, Field(ge=0, le=0.5, description="Largest distance of the exponent from 1")] = 0.0
+    noise: Annotated[float, Field(ge=0, le=1, description="Largest standard deviation of Gaussian noise")] = 0.0
+    intensity: Annotated[
+        float, Field(ge=0, le=0.5, description="Largest change of contrast and of brightness, in every crop")
+    ] = 0.1
+
+
 class Training(Frozen):
     """One site's work in a round."""
 
@@ -280,17 +347,28 @@ class Training(Frozen):
     ] = "DiceFocal"
     amp: Annotated[bool, Field(description="Mixed precision where there is a GPU")] = True
     patch: Annotated[
-        tuple[Voxels, Voxels, Voxels],
-        Field(description="Voxels of a training crop and of the sliding window; a smaller volume is padded to it"),
+        tuple[Voxels, ...],
+        Field(
+            min_length=2,
+            max_length=3,
+            description="Voxels of a training crop and of the sliding window, two numbers for 2D images; "
+            "a smaller scan is padded to it",
+        ),
     ] = (128, 128, 128)
     spacing: (
         Annotated[
-            tuple[Millimetres, Millimetres, Millimetres],
-            Field(description="Millimetres between voxels that every case is resampled to; as it is where left out"),
+            tuple[Millimetres, ...],
+            Field(
+                min_length=2,
+                max_length=3,
+                description="Millimetres between voxels that every case is resampled to; as it is where left out",
+            ),
         ]
         | None
     ) = None
-    cache_rate: Annotated[float, Field(ge=0, le=1, description="Share of the cases kept in memory")] = 1.0
+    cache_rate: Annotated[float, Field(ge=0, le=1, description="Largest share of the cases kept prepared on disk")] = (
+        1.0
+    )
     weight_cap: (
         Annotated[
             int,
@@ -301,7 +379,57 @@ class Training(Frozen):
     # Left out where it is not set, so that sites of the version before can read the plan.
     differential_privacy: (
         Annotated[DifferentialPrivacy, Field(description="Differential privacy for each patient")] | None
-    ) = Field(None, exclude_if=lambda value: value is None)
+    ) = Field(None, exclude_if=_is_unset)
+    activation: (
+        Annotated[
+            Literal["sigmoid", "softmax"],
+            Field(description="softmax for regions that exclude each other; sigmoid, if left out, lets them overlap"),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
+    normalization: (
+        Annotated[
+            tuple[Normalization, ...],
+            Field(
+                min_length=1,
+                max_length=16,
+                description="One for each modality; if left out, a window of ±1000 for CT and nonzero for others",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
+    mirror: (
+        Annotated[
+            tuple[Axis, ...],
+            Field(
+                max_length=3,
+                description="Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head; "
+                "if left out, all but those that the names of labels refer to",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
+    augmentation: Annotated[Augmentation, Field(description="Random changes of training crops")] | None = Field(
+        None, exclude_if=_is_unset
+    )
+    foreground_fraction: (
+        Annotated[
+            float,
+            Field(
+                ge=0,
+                le=1,
+                description="Share of the crops that are centred on a region, the others lie anywhere; "
+                "if left out, background and each region are equally likely",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
+    warmup_steps: (
+        Annotated[
+            int, Field(ge=0, le=10_000, description="Steps at the start of each round in which the learning rate rises")
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
 
 
 class Rounds(Frozen):
@@ -533,6 +661,22 @@ class Evaluation(Frozen):
     direction: Annotated[
         Literal["maximize", "minimize"], Field(description="Whether a higher or a lower metric is better")
     ] = "maximize"
+    max_metrics: (
+        Annotated[
+            int,
+            Field(
+                ge=MOST_METRICS,
+                le=2 * MOST_REGIONS + MOST_METRICS,
+                description="Metrics that a site may report; 64 if left out. The built-in task has two for each region",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=_is_unset)
+
+    @property
+    def most_metrics(self) -> int:
+        """The number of metrics that a site may report."""
+        return self.max_metrics or MOST_METRICS
 
 
 class Transport(Frozen):

@@ -219,7 +219,7 @@ spec:
                     description: 'What to segment: each region by the names of its labels in dataset.json; BraTS'' wt, tc
                       and et where left out'
                     minProperties: 1
-                    maxProperties: 128
+                    maxProperties: 512
                     x-kubernetes-preserve-unknown-fields: true
                   patientPattern:
                     type: string
@@ -241,6 +241,27 @@ spec:
                     enum:
                     - skip
                     - stop
+                  labelValues:
+                    type: array
+                    description: Values in predicted label maps; where regions overlap, a later one covers an earlier one
+                    minItems: 1
+                    maxItems: 512
+                    items:
+                      type: object
+                      description: The value of a region in a predicted label map.
+                      required:
+                      - region
+                      - value
+                      properties:
+                        region:
+                          type: string
+                          description: A key of data.regions
+                          pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                        value:
+                          type: integer
+                          description: Its value in the label map
+                          minimum: 1
+                          maximum: 65535
               sites:
                 type: object
                 description: Participating sites
@@ -369,21 +390,22 @@ spec:
                     default: true
                   patch:
                     type: array
-                    description: Voxels of a training crop and of the sliding window; a smaller volume is padded to it
+                    description: Voxels of a training crop and of the sliding window, two numbers for 2D images; a smaller
+                      scan is padded to it
                     default:
                     - 128
                     - 128
                     - 128
-                    minItems: 3
+                    minItems: 2
                     maxItems: 3
                     items:
                       type: integer
-                      minimum: 8
-                      maximum: 1024
+                      minimum: 1
+                      maximum: 2048
                   spacing:
                     type: array
                     description: Millimetres between voxels that every case is resampled to; as it is where left out
-                    minItems: 3
+                    minItems: 2
                     maxItems: 3
                     items:
                       type: number
@@ -392,7 +414,7 @@ spec:
                       exclusiveMinimum: true
                   cacheRate:
                     type: number
-                    description: Share of the cases kept in memory
+                    description: Largest share of the cases kept prepared on disk
                     default: 1.0
                     minimum: 0
                     maximum: 1
@@ -432,6 +454,110 @@ spec:
                     x-kubernetes-validations:
                     - rule: '[has(self.noiseMultiplier), has(self.targetEpsilon)].exists_one(each, each)'
                       message: needs exactly one of "noiseMultiplier" and "targetEpsilon"
+                  activation:
+                    type: string
+                    description: softmax for regions that exclude each other; sigmoid, if left out, lets them overlap
+                    enum:
+                    - sigmoid
+                    - softmax
+                  normalization:
+                    type: array
+                    description: "One for each modality; if left out, a window of \xB11000 for CT and nonzero for others"
+                    minItems: 1
+                    maxItems: 16
+                    items:
+                      type: object
+                      description: How the intensities of one channel are scaled.
+                      required:
+                      - method
+                      properties:
+                        method:
+                          type: string
+                          description: 'zscore: each scan to mean 0 and deviation 1; nonzero: the same over its non-zero voxels;
+                            window: clip to lower and upper, subtract mean and divide by std, for calibrated values such as
+                            CT'
+                          enum:
+                          - zscore
+                          - nonzero
+                          - window
+                        lower:
+                          type: number
+                          description: Lower end of the window
+                          default: -1000.0
+                        upper:
+                          type: number
+                          description: Upper end of the window
+                          default: 1000.0
+                        mean:
+                          type: number
+                          description: Subtracted after clipping to the window
+                          default: 0.0
+                        std:
+                          type: number
+                          description: Divisor after clipping to the window
+                          default: 500.0
+                          minimum: 0
+                          exclusiveMinimum: true
+                  mirror:
+                    type: array
+                    description: 'Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head;
+                      if left out, all but those that the names of labels refer to'
+                    maxItems: 3
+                    items:
+                      type: integer
+                      minimum: 0
+                      maximum: 2
+                  augmentation:
+                    type: object
+                    description: Random changes of training crops
+                    properties:
+                      probability:
+                        type: number
+                        description: Of rotation with scaling, of gamma and of noise, each by itself
+                        default: 0.2
+                        minimum: 0
+                        maximum: 1
+                      rotation:
+                        type: number
+                        description: Largest angle in degrees; thick slices turn only in their plane
+                        default: 0.0
+                        minimum: 0
+                        maximum: 180
+                      scaling:
+                        type: number
+                        description: Largest relative change of size
+                        default: 0.0
+                        minimum: 0
+                        maximum: 0.5
+                      gamma:
+                        type: number
+                        description: Largest distance of the exponent from 1
+                        default: 0.0
+                        minimum: 0
+                        maximum: 0.5
+                      noise:
+                        type: number
+                        description: Largest standard deviation of Gaussian noise
+                        default: 0.0
+                        minimum: 0
+                        maximum: 1
+                      intensity:
+                        type: number
+                        description: Largest change of contrast and of brightness, in every crop
+                        default: 0.1
+                        minimum: 0
+                        maximum: 0.5
+                  foregroundFraction:
+                    type: number
+                    description: Share of the crops that are centred on a region, the others lie anywhere; if left out, background
+                      and each region are equally likely
+                    minimum: 0
+                    maximum: 1
+                  warmupSteps:
+                    type: integer
+                    description: Steps at the start of each round in which the learning rate rises
+                    minimum: 0
+                    maximum: 10000
               rounds:
                 type: object
                 description: Number and length of rounds
@@ -700,6 +826,11 @@ spec:
                     enum:
                     - maximize
                     - minimize
+                  maxMetrics:
+                    type: integer
+                    description: Metrics that a site may report; 64 if left out. The built-in task has two for each region
+                    minimum: 64
+                    maximum: 1088
               transport:
                 type: object
                 description: How updates are encoded

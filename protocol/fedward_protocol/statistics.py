@@ -1,0 +1,54 @@
+"""The statistics of a site's data set: aggregates over its usable cases, never a list of cases."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedward_protocol.plan import MOST_REGIONS, Axis, Frozen
+
+Count = Annotated[int, Field(ge=0, le=10_000_000)]
+PerAxis = Annotated[tuple[Annotated[float, Field(gt=0)], ...], Field(min_length=2, max_length=3)]
+"""One number for each `Axis`; two for 2D images."""
+
+
+class ChannelStatistics(Frozen):
+    """The intensities of one channel within the labelled regions."""
+
+    name: str = Field(max_length=32, description="Name of the channel, as in data.modalities")
+    hounsfield: bool = Field(description="Whether the values are Hounsfield units")
+    mean: float = Field(description="Mean")
+    std: float = Field(ge=0, description="Standard deviation")
+    lower: float = Field(description="0.5th percentile")
+    upper: float = Field(description="99.5th percentile")
+
+
+class LabelStatistics(Frozen):
+    """One label, or one region of several labels, that the data set declares."""
+
+    name: str = Field(max_length=64, description="Name in the data set")
+    value: int = Field(ge=1, le=65535, description="Its value in a label map")
+    drawn: bool = Field(True, description="False if the site declares that it has not drawn this label")
+    cases: Count | None = Field(None, description="Cases that contain it; left out if they are too few to share")
+
+
+class Statistics(Frozen):
+    """The summary of a data set from which a job is configured."""
+
+    format: str = Field(max_length=32, description="Layout of the folder, as in data.format")
+    cases: Count = Field(description="Usable cases")
+    patients: Count = Field(description="Their patients")
+    spacing: PerAxis = Field(description="Median distance between voxels, in millimetres")
+    fine_spacing: PerAxis = Field(description="Its 10th percentile")
+    coarse_spacing: PerAxis = Field(description="Its 90th percentile")
+    extent: PerAxis = Field(description="Median size of the box around the non-zero voxels, in millimetres")
+    nonzero_fraction: float = Field(ge=0, le=1, description="Median share of a scan that this box covers")
+    channels: tuple[ChannelStatistics, ...] = Field(min_length=1, max_length=16, description="In the data set's order")
+    labels: tuple[LabelStatistics, ...] = Field(
+        max_length=MOST_REGIONS, description="Where they overlap, a later one covers an earlier one in a label map"
+    )
+    overlapping: bool = Field(description="Whether a voxel can have several labels")
+    sided_axes: tuple[Axis, ...] = Field(
+        (), max_length=3, description="Axes along which two labels of similar size keep their order, as kidneys do"
+    )
