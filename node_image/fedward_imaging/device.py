@@ -40,6 +40,16 @@ def prepare_device() -> tuple[torch.device, int]:
     return device, threads
 
 
+def half_precision(device: torch.device) -> torch.dtype | None:
+    """Return the type for mixed precision, in training and inference alike; None on a CPU.
+
+    Cards before Ampere (V100, T4, RTX 20) only emulate bfloat16, and cuDNN has no such convolutions for them.
+    """
+    if device.type != "cuda":
+        return None
+    return torch.bfloat16 if torch.cuda.is_bf16_supported(including_emulation=False) else torch.float16
+
+
 def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
     """Return the sign that this process was allocated a GPU; None without one.
 
