@@ -1,4 +1,4 @@
-# Publish a release when a tag like v0.1.0 is pushed.
+# Publish a release when a tag like v0.2.0 is pushed.
 name: Release
 on:
   push:
