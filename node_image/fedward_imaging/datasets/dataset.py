@@ -13,7 +13,7 @@ import warnings
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Generic, TypeAlias, TypeVar
 
@@ -97,7 +97,9 @@ def check(
         try:
             labels, file = read_labels(case)
             values = frozenset(np.unique(labels).tolist())
-            return Checked(case, values, None, keep(case, read_scan(case, channels, labels, file)))
+            return Checked(
+                case, values, None, keep(case, replace(read_scan(case, channels, labels, file), legend=folder.labels))
+            )
         except RefusedError as problem:
             return Checked(case, values, problem)
 
@@ -231,7 +233,7 @@ def region_codes(labels: Labels, data: Data) -> tuple[NDArray[np.uint8], NDArray
         named[_label_name(name)] = named.get(_label_name(name), frozenset()) | values
     known = ", ".join(list(labels)[:10])
     regions = []
-    for region, names in (data.regions or BRATS_REGIONS).items():
+    for region, names in sorted(data.regions.items()) if data.regions else BRATS_REGIONS.items():
         absent = [name for name in names if _label_name(name) not in named]
         if data.regions and absent:
             detail = f"data.regions.{region} names {absent[0]!r}; the data set's labels are {known}"
@@ -332,6 +334,7 @@ class Scan:
     image: NDArray[np.float32]
     labels: NDArray[np.uint16]
     affine: Affine
+    legend: Labels = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -432,3 +435,19 @@ def _check_grid(name: str, image: _File, label: _File) -> None:
     else:
         detail = f"{name} and the label map lie {distance:.0f} mm apart; register them"
     raise RefusedError(Reason.AFFINE_MISMATCH, detail)
+
+
+def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
+    """Read a case's images and labels."""
+    return replace(read_scan(case, channels, *read_labels(case)), legend=folder.labels)
+
+
+def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
+    """Return for each region whether the site has not drawn one of its labels."""
+    regions = sorted(data.regions.items()) if data.regions else BRATS_REGIONS.items()
+    return tuple(any(name in folder.undrawn for name in names) for _, names in regions)
+
+
+def case_patients(folder: Folder, data: Data) -> list[str]:
+    """Return each case's patient."""
+    return patients_of([case.name for case in folder.cases], data.patient_pattern)

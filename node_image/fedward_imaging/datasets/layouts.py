@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from fedward_imaging.datasets.names import is_ct as is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -95,6 +96,13 @@ class Folder:
     channels: tuple[str, ...]
     labels: Labels
     unopened: int
+    undrawn: tuple[str, ...] = ()
+    overlapping: bool = False
+
+    @property
+    def label_values(self) -> Mapping[str, int]:
+        """Each label's value in a written label map, in painting order."""
+        return {name: min(values) for name, values in self.labels.items() if name != "ignore"}
 
 
 def channel_name(name: str) -> str:
@@ -117,7 +125,7 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
 
 def region_names(data: Data) -> tuple[str, ...]:
     """Return what is segmented, in the order of the network's outputs."""
-    return tuple(data.regions or BRATS_REGIONS)
+    return tuple(sorted(data.regions) if data.regions else BRATS_REGIONS)
 
 
 def normal_name(name: str) -> str:

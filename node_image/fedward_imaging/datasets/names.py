@@ -1,0 +1,78 @@
+"""One spelling for the names of channels, labels and cases."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable
+from functools import lru_cache
+
+from fedward_imaging.io.formats import without_ending
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_CHANNELS = {"t1ce": "t1c", "t1gd": "t1c", "t1": "t1n", "t1w": "t1n", "t2": "t2w", "flair": "t2f"}
+_LABELS = {
+    "peritumoural oedema": "oedema",
+    "non enhancing tumour": "core",
+    "necrosis": "core",
+    "enhancing tumour": "enhancing",
+}
+_CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|hounsfield")
+# These may stand beside "CT" in the name of a channel that holds no Hounsfield units.
+_OTHER_WORD = re.compile(r"pet|suv|spect|mri?|mask|seg|dose|cbf|cbv|mtt|tmax|micro|cone")
+
+
+def channel_name(name: str) -> str:
+    """Return one spelling for a channel's name: T1ce, t1gd and t1c are the same."""
+    name = name.strip().lower()
+    return _CHANNELS.get(name, name)
+
+
+def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
+    """Spell a data set's channels, and append its position to a name that is taken: CT, CT gives ct, ct_1."""
+    channels: list[str] = []
+    for position, name in enumerate(map(channel_name, names)):
+        while name in channels:
+            name = f"{name}_{position}"
+        channels.append(name)
+    return tuple(channels)
+
+
+def is_ct(channel: str) -> bool:
+    """Return whether a channel's name stands for Hounsfield units, such as CT, CTA, NCCT, ct_1 or "CT (venous)"."""
+    name = unicodedata.normalize("NFKC", channel).lower()
+    words = re.findall(r"[^\W\d_]+", name)
+    if any(map(_OTHER_WORD.fullmatch, words)):
+        return False
+    letters = "".join(words)
+    return "computedtomography" in letters or any(map(_CT_WORD.fullmatch, [letters, *words]))
+
+
+def wanted_channels(data: Data) -> tuple[str, ...]:
+    """Return the job's channels in our spelling.
+
+    Raises:
+        RefusedError: MODALITY_MISSING if a channel is named twice.
+    """
+    channels = tuple(map(channel_name, data.modalities))
+    if len(set(channels)) < len(channels):
+        detail = (
+            "data.modalities names the same modality twice; for a data set that repeats the name, write "
+            + ", ".join(distinct_channels(channels))
+        )
+        raise RefusedError(Reason.MODALITY_MISSING, detail)
+    return channels
+
+
+@lru_cache(maxsize=4096)
+def label_name(name: str) -> str:
+    """Return a label's name as it is compared: "Enhancing_Tumor" and "enhancing tumour" are the same."""
+    name = re.sub(r"[-_\s]+", " ", unicodedata.normalize("NFC", name)).strip().lower()
+    name = re.sub(r"\btumor", "tumour", re.sub(r"\bedema", "oedema", name))
+    return _LABELS.get(name, name)
+
+
+def normal_name(name: str) -> str:
+    """Return a case's name as it is compared: typed on another system, an umlaut has other bytes."""
+    return without_ending(unicodedata.normalize("NFC", name))
