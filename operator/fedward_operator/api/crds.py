@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -13,13 +14,16 @@ from pydantic import BaseModel, TypeAdapter
 from fedward_operator.api.common import API_VERSION, show_duration
 from fedward_operator.api.job import (
     AGGREGATOR_CLAIM,
+    AUTO_IS_BUILT_IN,
     CLAIM_NEEDS_DIGEST,
     CREDENTIALS_REFUSED,
     GPUS_NEEDED,
     HAS_CREDENTIALS,
     IMAGE_NEEDED,
+    MODEL_NEEDED,
     NO_AGGREGATORS_CLAIM,
     NO_PRIVATE_BUNDLES,
+    ROUNDS_NEEDED,
     FederatedJobSpec,
     FederatedJobStatus,
     SiteJobSpec,
@@ -162,6 +166,9 @@ def _variant_rules(tag: str, variants: Mapping[str, Schema]) -> Iterator[Schema]
 _MUTABLE = ("suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
 """Fields of a job that may change after its plan is made, because they are not in the plan."""
 
+_CONFIGURED = ("spec.model.network.name", "spec.data", "spec.training", "spec.rounds.deadline", "spec.evaluation")
+"""Fields that `model.auto` may choose. The operator applies their defaults: a stored one would count as the user's."""
+
 _MUTABLE_OF_SITE_JOB = ("suspend", "attempt", "aggregator")
 """Fields of a SiteJob that the hub may change."""
 
@@ -174,6 +181,7 @@ class CustomResource:
         rules: CEL rules by message, by field path; "" is the whole resource.
         columns: name and JSONPath of the columns of `kubectl get`.
         wide: more columns for `-o wide`.
+        undefaulted: paths of fields in which the API server must not fill in defaults.
     """
 
     name: str
@@ -186,6 +194,7 @@ class CustomResource:
     rules: Mapping[str, Mapping[str, str]]
     columns: tuple[tuple[str, str], ...]
     wide: tuple[tuple[str, str], ...] = ()
+    undefaulted: tuple[str, ...] = ()
 
 
 def _condition(kind: str, field: str = "status") -> str:
@@ -198,14 +207,43 @@ def _one_of(*fields: str) -> dict[str, str]:
     return {f"needs exactly one of {', '.join(others)} and {last}": f"[{given}].exists_one(each, each)"}
 
 
-def _unchanged(spec: type[BaseModel], mutable: tuple[str, ...]) -> str:
-    kept = [str(field.alias) for field in spec.model_fields.values() if field.alias not in mutable]
-    same = (
-        f"has(self.spec.{name}) == has(oldSelf.spec.{name}) && "
-        f"(!has(self.spec.{name}) || self.spec.{name} == oldSelf.spec.{name})"
-        for name in kept
-    )
-    return " && ".join(f"({each})" for each in same)
+def _overlaps(path: str, others: tuple[str, ...]) -> bool:
+    """Return whether a field is one of the others, lies in one, or contains one."""
+    return any(f"{path}.".startswith(f"{other}.") or other.startswith(f"{path}.") for other in others)
+
+
+def _remove_defaults(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> None:
+    """Move the defaults of these fields into their descriptions; an object's default becomes the empty one."""
+    if not _overlaps(path, undefaulted):
+        return
+    for name, field in schema.get("properties", {}).items():
+        _remove_defaults(field, f"{path}.{name}", undefaulted)
+    if "default" not in schema:
+        return
+    default = schema.pop("default")
+    if "properties" in schema:
+        schema["default"] = {}
+    elif default != "":
+        schema["description"] += f". Default: {json.dumps(default)}"
+
+
+def _unchanged(spec: type[BaseModel], mutable: tuple[str, ...], undefaulted: tuple[str, ...] = ()) -> str:
+    fields = structural(spec)["properties"]
+    return " && ".join(_same(fields[name], f"spec.{name}", undefaulted) for name in fields if name not in mutable)
+
+
+def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
+    """Return the CEL expression for "this field means what it meant before the update"."""
+    new = f"self.{path}"
+    old = f"oldSelf.{path}"
+    equal = f"{new} == {old}"
+    if _overlaps(path, undefaulted) and "properties" in schema:
+        equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
+    elif _overlaps(path, undefaulted) and "default" in schema:
+        # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
+        is_default = f"!has(self.spec.model.auto) && (has({new}) ? {new} : {old}) == {json.dumps(schema['default'])}"
+        return f"(has({new}) == has({old}) ? !has({new}) || {equal} : {is_default})"
+    return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"
 
 
 KINDS = (
@@ -217,6 +255,7 @@ KINDS = (
         description="A model trained across sites without moving their data",
         spec=FederatedJobSpec,
         status=FederatedJobStatus,
+        undefaulted=_CONFIGURED,
         rules={
             "": {
                 "a job's name has at most 40 characters, starts with a letter and has no dot": (
@@ -225,10 +264,11 @@ KINDS = (
                 f"spec is immutable once the job's plan is made, except {', '.join(_MUTABLE)}; create another job "
                 "instead": (
                     "!has(oldSelf.status) || !has(oldSelf.status.planDigest) || "
-                    f"({_unchanged(FederatedJobSpec, _MUTABLE)})"
+                    f"({_unchanged(FederatedJobSpec, _MUTABLE, _CONFIGURED)})"
                 ),
             },
             "spec": {
+                ROUNDS_NEEDED: "has(self.model.auto) || has(self.rounds.count)",
                 IMAGE_NEEDED: (
                     "!has(self.model.script) || has(self.model.script.configMap) || "
                     "(has(self.image) && self.image.contains('@sha256:'))"
@@ -242,7 +282,10 @@ KINDS = (
                 ),
             },
             "spec.training.differentialPrivacy": _one_of("noiseMultiplier", "targetEpsilon"),
-            "spec.model": _one_of("network", "bundle", "script"),
+            "spec.model": {
+                MODEL_NEEDED: "has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)",
+                AUTO_IS_BUILT_IN: "!has(self.auto) || !(has(self.bundle) || has(self.script))",
+            },
             "spec.model.initial": {
                 'needs exactly one of "job" and "persistentVolumeClaim"; "file" is for fedward run': (
                     "has(self.job) != has(self.persistentVolumeClaim)"
@@ -358,6 +401,7 @@ def definition(kind: CustomResource) -> Schema:
         "properties": {"spec": structural(kind.spec), "status": structural(kind.status)},
         "required": ["spec"],
     }
+    _remove_defaults(schema["properties"]["spec"], "spec", kind.undefaulted)
     if "required" not in schema["properties"]["spec"]:
         schema["properties"]["spec"]["default"] = {}
     for path, rules in kind.rules.items():

@@ -25,6 +25,7 @@ from fedward_operator.api.common import (
     Sha256,
     Timestamp,
     keyed_by,
+    parse_quantity,
 )
 from fedward_protocol.job_token import Approval
 from fedward_protocol.plan import (
@@ -113,6 +114,27 @@ IMAGE_NEEDED = (
 )
 NO_PRIVATE_BUNDLES = "training.differentialPrivacy does not work with model.bundle; use model.network or model.script"
 GPUS_NEEDED = "resources.gpu.count is below model.script.processes; each process needs a GPU"
+AUTO_IS_BUILT_IN = "auto configures the built-in segmentation task; it does not go with bundle or script"
+MODEL_NEEDED = 'needs exactly one of "network", "bundle" and "script", or "auto"'
+ROUNDS_NEEDED = "rounds.count is required, unless model.auto chooses it"
+
+
+class Auto(Resource):
+    """Automatic configuration of the built-in segmentation task."""
+
+    effort: Literal["quick", "full"] | None = Field(
+        None, description="How large a network and how long a training; if left out, full with a GPU and else quick"
+    )
+    memory: Quantity | None = Field(
+        None, description="Memory that a training step may use, on the GPU if there is one; 8Gi if left out"
+    )
+
+    @field_validator("memory")
+    @classmethod
+    def _has_a_unit(cls, memory: str | None) -> str | None:
+        if memory is not None and parse_quantity(memory) < 2**20:
+            raise ValueError(f'must be an amount of memory with its unit, such as "8Gi", not "{memory}"')
+        return memory
 
 
 class BundleSource(Resource):
@@ -167,6 +189,10 @@ class InitialWeights(Resource):
 class ModelSource(Resource):
     """A network for the built-in segmentation task, a MONAI bundle, or a training program."""
 
+    auto: Auto | None = Field(
+        None,
+        description="Choose network, data, training and rounds from the sites' statistics; fields that are set win",
+    )
     network: Network | None = Field(None, description="A MONAI network, by name")
     bundle: BundleSource | None = Field(None, description="A MONAI bundle with its own training")
     script: ScriptSource | None = Field(None, description="A training program")
@@ -182,8 +208,10 @@ class ModelSource(Resource):
 
     @model_validator(mode="after")
     def _one_of_them(self) -> ModelSource:
-        if sum(each is not None for each in (self.network, self.bundle, self.script)) != 1:
-            raise ValueError('needs exactly one of "network", "bundle" and "script"')
+        if self.auto and (self.bundle or self.script):
+            raise ValueError(AUTO_IS_BUILT_IN)
+        if sum(each is not None for each in (self.network or self.auto, self.bundle, self.script)) != 1:
+            raise ValueError(MODEL_NEEDED)
         return self
 
 
@@ -209,7 +237,9 @@ class SiteSelection(Resource):
 class RoundsSpec(Resource):
     """Number and length of rounds."""
 
-    count: int = Field(ge=0, le=10_000, description="Rounds to train; 0 only evaluates the model")
+    count: int | None = Field(
+        None, ge=0, le=10_000, description="Rounds to train; 0 only evaluates the model. Required without model.auto"
+    )
     patience: int | None = Field(
         None, ge=1, le=10_000, description="Stop early after this many evaluations without a better model"
     )
@@ -265,7 +295,7 @@ class FederatedJobSpec(Resource):
     sites: SiteSelection = Field(description="Participating sites")
     seed: int = Field(0, ge=0, lt=2**31, description="Random seed")
     training: Training = Field(Training(), description="Training at one site in one round")
-    rounds: RoundsSpec = Field(description="Number and length of rounds")
+    rounds: RoundsSpec = Field(RoundsSpec(), description="Number and length of rounds")
     aggregation: Aggregation = Field(FedAvg(), description="How updates are combined")
     privacy: Privacy = Field(
         Privacy(), description="Filters that gateways run over each update; the site's required filters run after them"
@@ -282,6 +312,12 @@ class FederatedJobSpec(Resource):
         None, ge=0, le=31_536_000, description="Delete the finished job after this time"
     )
     backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of each process before it counts as failed")
+
+    @model_validator(mode="after")
+    def _has_rounds(self) -> FederatedJobSpec:
+        if self.rounds.count is None and self.model.auto is None:
+            raise ValueError(ROUNDS_NEEDED)
+        return self
 
     @model_validator(mode="after")
     def _program_can_run(self) -> FederatedJobSpec:

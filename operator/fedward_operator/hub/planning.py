@@ -6,10 +6,18 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
+from typing import TYPE_CHECKING
 
+from pydantic import ValidationError
+
+from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.plan import Bundle, Evaluation, JobIdentity, Model, Plan, Rounds, Script, secure_quorum
+from fedward_protocol.statistics import Statistics
+
+if TYPE_CHECKING:
+    from fedward_protocol.configuration import Choice
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""
@@ -66,6 +74,52 @@ def code_of(data: Mapping[str, str]) -> dict[str, str]:
     return dict(sorted(data.items()))
 
 
+def configured(
+    job: FederatedJob, statistics: Mapping[str, Statistics], *, has_gpu: bool
+) -> tuple[FederatedJob, tuple[Choice, ...]]:
+    """Replace `model.auto` by explicit fields, and return the reason for each; any other job stays as it is.
+
+    Args:
+        job: the job as the user wrote it: every field that is set wins, also one that equals its default.
+        statistics: of the job's data set, by site.
+        has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
+
+    Raises:
+        UnresolvableError: the data sets do not fit each other, or the fields that are set.
+    """
+    auto = job.spec.model.auto
+    if auto is None:
+        return job, ()
+    from fedward_protocol.configuration import ConfigurationError, configure
+
+    given = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
+    memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
+    try:
+        made = configure(
+            statistics, given, effort=auto.effort or ("full" if has_gpu else "quick"), memory_gib=memory_gib
+        )
+        spec = FederatedJobSpec.model_validate(made.spec)
+    except ConfigurationError as error:
+        raise UnresolvableError(FieldError(("spec", "model", "auto"), str(error))) from error
+    except ValidationError as error:
+        remedy = "model.auto found no valid value, so set it in the job"
+        findings = (FieldError(("spec", *each["loc"]), f"{each['msg']}; {remedy}") for each in error.errors())
+        raise UnresolvableError(*findings) from error
+    return job.model_copy(update={"spec": spec}), tuple(made.choices)
+
+
+def selected_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:
+    """Return the sites of a job, sorted, given the labels of every site of the federation.
+
+    Raises:
+        UnresolvableError: sites are missing.
+    """
+    names, findings = _select_sites(job, sites)
+    if findings:
+        raise UnresolvableError(*findings)
+    return names
+
+
 def resolve(
     job: FederatedJob,
     sites: Mapping[str, Mapping[str, str]],
@@ -76,7 +130,7 @@ def resolve(
     """Make the plan of a job.
 
     Args:
-        job: the job, with its uid.
+        job: the job, with its uid; an automatic one as `configured` returns it.
         sites: the labels of every site of the federation.
         code: the files of the ConfigMap that `spec.model` names, if it names one.
         federation: SPIFFE trust domain.
@@ -86,6 +140,8 @@ def resolve(
         UnresolvableError: sites are missing, the quorum cannot be reached, or the code is too large.
     """
     spec, rounds = job.spec, job.spec.rounds
+    if spec.model.auto is not None or rounds.count is None:
+        raise UnresolvableError(FieldError(("spec", "model", "auto"), "needs the statistics of the sites' data"))
     names, findings = _select_sites(job, sites)
     quorum = quorum_of(rounds, len(names))
     if not findings:
@@ -142,7 +198,7 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
     """Return the job's evaluation; the built-in task's metric is `dice` unless the job names another."""
-    if spec.evaluation.metric or spec.model.network is None:
+    if spec.evaluation.metric or spec.model.bundle or spec.model.script:
         return spec.evaluation
     return spec.evaluation.model_copy(update={"metric": "dice"})
 

@@ -12,12 +12,12 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, time, timedelta
-from decimal import Decimal
 from zoneinfo import ZoneInfo
 
+from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import GpuAllocation, Privacy, Schedule, SitePolicySpec, Volume
-from fedward_operator.site.cache import SiteJobView
+from fedward_operator.site.views import SiteJobView
 from fedward_protocol.job_token import Approval
 from fedward_protocol.plan import Plan
 
@@ -207,20 +207,6 @@ def gpu_resource(gpus: GpuAllocation) -> str:
     if gpus.mig_profile is None:
         return gpus.resource
     return gpus.resource.replace("/gpu", f"/mig-{gpus.mig_profile.replace('+', '.')}")
-
-
-_UNITS = {
-    "": Decimal(1),
-    "m": Decimal("0.001"),
-    **{unit: Decimal(1000) ** power for power, unit in enumerate(("k", "M", "G", "T"), 1)},
-    **{f"{unit}i": Decimal(1024) ** power for power, unit in enumerate(("K", "M", "G", "T"), 1)},
-}
-
-
-def parse_quantity(text: str) -> Decimal:
-    """Parse a Kubernetes quantity: `16Gi`, `500m`, `4`."""
-    number, unit = re.fullmatch(r"([0-9.]+)([A-Za-z]*)", text).groups()  # type: ignore[union-attr]
-    return Decimal(number) * _UNITS[unit]
 
 
 _DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

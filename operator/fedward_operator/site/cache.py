@@ -3,18 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from fedward_operator import naming, pods
+from fedward_operator import pods
 from fedward_operator.kube import kinds
 from fedward_operator.kube.informer import Cache, Key
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_COMPONENT, LABEL_SITE_JOB
-from fedward_operator.pods import PodView, controller_of, view_pod
+from fedward_operator.pods import PodView, view_pod
+from fedward_operator.site.views import (
+    Object,
+    OwnedView,
+    PolicyView,
+    SiteJobView,
+    view_inspection_pod,
+    view_owned,
+    view_policy,
+    view_site_job,
+)
 
-Object = Mapping[str, Any]
+__all__ = [
+    "WATCHED",
+    "Object",
+    "OwnedView",
+    "PolicyView",
+    "SiteCaches",
+    "SiteJobView",
+    "SiteSettings",
+    "view_inspection_pod",
+    "view_owned",
+    "view_policy",
+    "view_site_job",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,100 +54,6 @@ class SiteSettings:
     invitation: Path
     gateway_ca: str = "fedward-federation-ca"
     pod_template: Mapping[str, Any] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class SiteJobView:
-    """A SiteJob, at the hub or at the hospital.
-
-    Attributes:
-        hub_uid, hub_generation: of the SiteJob at the hub that this one mirrors.
-        approved, approver: the digest that a person approved, and the person's user name.
-    """
-
-    name: str
-    uid: str
-    generation: int
-    created: str
-    labels: Mapping[str, str]
-    spec: Object
-    status: Object
-    deleting: bool
-    hub_uid: str = ""
-    hub_generation: int = 0
-    approved: str | None = None
-    approver: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class PolicyView:
-    """A SitePolicy; a change of `inspect` requests new inspections of its datasets."""
-
-    name: str
-    uid: str
-    generation: int
-    spec: Object
-    status: Object
-    inspect: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class OwnedView:
-    """The metadata of a Secret or claim that belongs to a SiteJob."""
-
-    owner: str
-    controller: str
-    basis: str
-    renew_after: str
-
-
-def view_site_job(item: Object) -> SiteJobView:
-    metadata = item["metadata"]
-    annotations = metadata.get("annotations") or {}
-    return SiteJobView(
-        name=metadata["name"],
-        uid=metadata["uid"],
-        generation=metadata.get("generation", 0),
-        created=metadata.get("creationTimestamp", ""),
-        labels=metadata.get("labels") or {},
-        spec=item["spec"],
-        status=item.get("status") or {},
-        deleting="deletionTimestamp" in metadata,
-        hub_uid=annotations.get(naming.HUB_UID, ""),
-        hub_generation=int(annotations.get(naming.HUB_GENERATION, 0)),
-        approved=annotations.get(naming.APPROVED),
-        approver=annotations.get(naming.APPROVER, "")[:256],
-    )
-
-
-def view_policy(item: Object) -> PolicyView:
-    metadata = item["metadata"]
-    return PolicyView(
-        metadata["name"],
-        metadata["uid"],
-        metadata.get("generation", 0),
-        item["spec"],
-        item.get("status") or {},
-        (metadata.get("annotations") or {}).get(naming.INSPECT, ""),
-    )
-
-
-def view_owned(item: Object) -> OwnedView:
-    metadata = item["metadata"]
-    annotations = metadata.get("annotations") or {}
-    return OwnedView(
-        owner=(metadata.get("labels") or {}).get(naming.LABEL_SITE_JOB, ""),
-        controller=controller_of(metadata),
-        basis=annotations.get(naming.TRAINER_DIGEST, ""),
-        renew_after=annotations.get(naming.RENEW_AFTER, ""),
-    )
-
-
-def view_inspection_pod(item: Object) -> PodView:
-    """Return the view of an inspection's pod; its owner is the uid of its Job, because names are used again."""
-    states = [each.get("state") or {} for each in (item.get("status") or {}).get("containerStatuses") or ()]
-    report = next((state["terminated"].get("message", "") for state in states if "terminated" in state), "")
-    return replace(view_pod(item), owner=controller_of(item["metadata"]), report=report)
 
 
 class SiteCaches:

@@ -15,12 +15,13 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_operator import naming
+from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import Dataset, GpuAllocation, SitePolicySpec, StateVolume, Volume
 from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
 from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
-from fedward_operator.site.admission import Admitted, find_approval, parse_quantity
+from fedward_operator.site.admission import Admitted, find_approval
 from fedward_operator.site.cache import PolicyView, SiteJobView, SiteSettings
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.plan import JobIdentity

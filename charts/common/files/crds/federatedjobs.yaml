@@ -65,20 +65,33 @@ spec:
             - model
             - data
             - sites
-            - rounds
             properties:
               model:
                 type: object
                 description: Model to train
                 properties:
+                  auto:
+                    type: object
+                    description: Choose network, data, training and rounds from the sites' statistics; fields that are set
+                      win
+                    properties:
+                      effort:
+                        type: string
+                        description: How large a network and how long a training; if left out, full with a GPU and else quick
+                        enum:
+                        - quick
+                        - full
+                      memory:
+                        type: string
+                        description: Memory that a training step may use, on the GPU if there is one; 8Gi if left out
+                        pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
                   network:
                     type: object
                     description: A MONAI network, by name
                     properties:
                       name:
                         type: string
-                        description: Class of monai.networks.nets
-                        default: SegResNet
+                        description: 'Class of monai.networks.nets. Default: "SegResNet"'
                         maxLength: 64
                       args:
                         type: object
@@ -177,8 +190,10 @@ spec:
                       minLength: 1
                       maxLength: 256
                 x-kubernetes-validations:
-                - rule: '[has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)'
-                  message: needs exactly one of "network", "bundle" and "script"
+                - rule: has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)
+                  message: needs exactly one of "network", "bundle" and "script", or "auto"
+                - rule: '!has(self.auto) || !(has(self.bundle) || has(self.script))'
+                  message: auto configures the built-in segmentation task; it does not go with bundle or script
               data:
                 type: object
                 description: Training data
@@ -191,8 +206,8 @@ spec:
                     pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
                   format:
                     type: string
-                    description: Layout of the folder; auto detects it, files leaves reading to the training program
-                    default: auto
+                    description: 'Layout of the folder; auto detects it, files leaves reading to the training program. Default:
+                      "auto"'
                     enum:
                     - auto
                     - brats2018
@@ -203,12 +218,7 @@ spec:
                     - files
                   modalities:
                     type: array
-                    description: Which volumes a case must have, in channel order
-                    default:
-                    - t1c
-                    - t1n
-                    - t2w
-                    - t2f
+                    description: 'Which volumes a case must have, in channel order. Default: ["t1c", "t1n", "t2w", "t2f"]'
                     minItems: 1
                     maxItems: 16
                     items:
@@ -228,16 +238,15 @@ spec:
                     maxLength: 256
                   validationFraction:
                     type: number
-                    description: Share of patients held out at each site
-                    default: 0.2
+                    description: 'Share of patients held out at each site. Default: 0.2'
                     minimum: 0
                     exclusiveMinimum: true
                     maximum: 1
                     exclusiveMaximum: true
                   unreadableCases:
                     type: string
-                    description: Whether a case that cannot be read is left out and counted, or stops the site
-                    default: skip
+                    description: 'Whether a case that cannot be read is left out and counted, or stops the site. Default:
+                      "skip"'
                     enum:
                     - skip
                     - stop
@@ -299,27 +308,10 @@ spec:
               training:
                 type: object
                 description: Training at one site in one round
-                default:
-                  localEpochs: 2
-                  proximal: 0.0
-                  batchSize: 1
-                  optimizer:
-                    lr: 0.0001
-                    name: Adam
-                    schedule: constant
-                    weightDecay: 0.0
-                  loss: DiceFocal
-                  amp: true
-                  patch:
-                  - 128
-                  - 128
-                  - 128
-                  cacheRate: 1.0
                 properties:
                   localEpochs:
                     type: integer
-                    description: Passes over the training cases in a round
-                    default: 2
+                    description: 'Passes over the training cases in a round. Default: 2'
                     minimum: 1
                     maximum: 1000
                   localSteps:
@@ -329,73 +321,59 @@ spec:
                     maximum: 1000000
                   proximal:
                     type: number
-                    description: "FedProx: weight \u03BC of the pull towards the global model (Li et al., 2020)"
-                    default: 0.0
+                    description: "FedProx: weight \u03BC of the pull towards the global model (Li et al., 2020). Default:\
+                      \ 0.0"
                     minimum: 0
                     maximum: 100
                   batchSize:
                     type: integer
-                    description: Crops in a step
-                    default: 1
+                    description: 'Crops in a step. Default: 1'
                     minimum: 1
                     maximum: 256
                   optimizer:
                     type: object
                     description: Made anew each round
-                    default:
-                      name: Adam
-                      lr: 0.0001
-                      weightDecay: 0.0
-                      schedule: constant
                     properties:
                       name:
                         type: string
-                        description: Class of torch.optim
-                        default: Adam
+                        description: 'Class of torch.optim. Default: "Adam"'
                         enum:
                         - Adam
                         - AdamW
                         - SGD
                       lr:
                         type: number
-                        description: Learning rate
-                        default: 0.0001
+                        description: 'Learning rate. Default: 0.0001'
                         maximum: 10
                         minimum: 0
                         exclusiveMinimum: true
                       weightDecay:
                         type: number
-                        description: Weight decay
-                        default: 0.0
+                        description: 'Weight decay. Default: 0.0'
                         minimum: 0
                         maximum: 1
                       schedule:
                         type: string
-                        description: How the learning rate falls over all rounds; polynomial is nnU-Net's (1 - t)^0.9
-                        default: constant
+                        description: 'How the learning rate falls over all rounds; polynomial is nnU-Net''s (1 - t)^0.9. Default:
+                          "constant"'
                         enum:
                         - constant
                         - cosine
                         - polynomial
+                    default: {}
                   loss:
                     type: string
-                    description: Sum of Dice and focal, or of Dice and cross-entropy
-                    default: DiceFocal
+                    description: 'Sum of Dice and focal, or of Dice and cross-entropy. Default: "DiceFocal"'
                     enum:
                     - DiceFocal
                     - DiceCE
                   amp:
                     type: boolean
-                    description: Mixed precision where there is a GPU
-                    default: true
+                    description: 'Mixed precision where there is a GPU. Default: true'
                   patch:
                     type: array
-                    description: Voxels of a training crop and of the sliding window, two numbers for 2D images; a smaller
-                      scan is padded to it
-                    default:
-                    - 128
-                    - 128
-                    - 128
+                    description: 'Voxels of a training crop and of the sliding window, two numbers for 2D images; a smaller
+                      scan is padded to it. Default: [128, 128, 128]'
                     minItems: 2
                     maxItems: 3
                     items:
@@ -414,8 +392,7 @@ spec:
                       exclusiveMinimum: true
                   cacheRate:
                     type: number
-                    description: Largest share of the cases kept prepared on disk
-                    default: 1.0
+                    description: 'Largest share of the cases kept prepared on disk. Default: 1.0'
                     minimum: 0
                     maximum: 1
                   weightCap:
@@ -439,14 +416,12 @@ spec:
                         exclusiveMinimum: true
                       maxGradNorm:
                         type: number
-                        description: L2 norm that a patient's gradient is clipped to
-                        default: 1.0
+                        description: 'L2 norm that a patient''s gradient is clipped to. Default: 1.0'
                         minimum: 0
                         exclusiveMinimum: true
                       delta:
                         type: number
-                        description: "The \u03B4 of the job; below 1 / number of patients"
-                        default: 1.0e-05
+                        description: "The \u03B4 of the job; below 1 / number of patients. Default: 1e-05"
                         minimum: 0
                         exclusiveMinimum: true
                         maximum: 1
@@ -513,38 +488,32 @@ spec:
                     properties:
                       probability:
                         type: number
-                        description: Of rotation with scaling, of gamma and of noise, each by itself
-                        default: 0.2
+                        description: 'Of rotation with scaling, of gamma and of noise, each by itself. Default: 0.2'
                         minimum: 0
                         maximum: 1
                       rotation:
                         type: number
-                        description: Largest angle in degrees; thick slices turn only in their plane
-                        default: 0.0
+                        description: 'Largest angle in degrees; thick slices turn only in their plane. Default: 0.0'
                         minimum: 0
                         maximum: 180
                       scaling:
                         type: number
-                        description: Largest relative change of size
-                        default: 0.0
+                        description: 'Largest relative change of size. Default: 0.0'
                         minimum: 0
                         maximum: 0.5
                       gamma:
                         type: number
-                        description: Largest distance of the exponent from 1
-                        default: 0.0
+                        description: 'Largest distance of the exponent from 1. Default: 0.0'
                         minimum: 0
                         maximum: 0.5
                       noise:
                         type: number
-                        description: Largest standard deviation of Gaussian noise
-                        default: 0.0
+                        description: 'Largest standard deviation of Gaussian noise. Default: 0.0'
                         minimum: 0
                         maximum: 1
                       intensity:
                         type: number
-                        description: Largest change of contrast and of brightness, in every crop
-                        default: 0.1
+                        description: 'Largest change of contrast and of brightness, in every crop. Default: 0.1'
                         minimum: 0
                         maximum: 0.5
                   foregroundFraction:
@@ -558,15 +527,14 @@ spec:
                     description: Steps at the start of each round in which the learning rate rises
                     minimum: 0
                     maximum: 10000
+                default: {}
               rounds:
                 type: object
                 description: Number and length of rounds
-                required:
-                - count
                 properties:
                   count:
                     type: integer
-                    description: Rounds to train; 0 only evaluates the model
+                    description: Rounds to train; 0 only evaluates the model. Required without model.auto
                     minimum: 0
                     maximum: 10000
                   patience:
@@ -588,8 +556,7 @@ spec:
                     maximum: 256
                   deadline:
                     type: string
-                    description: Time after which a quorum can close a round
-                    default: 30m
+                    description: 'Time after which a quorum can close a round. Default: "30m"'
                     pattern: ^([0-9]{1,4}h)?([0-9]{1,6}m)?([0-9]{1,8}(\.[0-9]{1,3})?s)?$
                     maxLength: 32
                   grace:
@@ -598,6 +565,7 @@ spec:
                     default: 1m
                     pattern: ^([0-9]{1,4}h)?([0-9]{1,6}m)?([0-9]{1,8}(\.[0-9]{1,3})?s)?$
                     maxLength: 32
+                default: {}
               aggregation:
                 description: How updates are combined
                 default:
@@ -803,26 +771,19 @@ spec:
               evaluation:
                 type: object
                 description: How models are evaluated
-                default:
-                  every: 1
-                  metric: ''
-                  direction: maximize
                 properties:
                   every:
                     type: integer
-                    description: Rounds between evaluations
-                    default: 1
+                    description: 'Rounds between evaluations. Default: 1'
                     minimum: 1
                   metric:
                     type: string
                     description: The metric by which the best model is kept; where left out, dice for the built-in task, and
                       the last model for other programs
-                    default: ''
                     maxLength: 64
                   direction:
                     type: string
-                    description: Whether a higher or a lower metric is better
-                    default: maximize
+                    description: 'Whether a higher or a lower metric is better. Default: "maximize"'
                     enum:
                     - maximize
                     - minimize
@@ -831,6 +792,7 @@ spec:
                     description: Metrics that a site may report; 64 if left out. The built-in task has two for each region
                     minimum: 64
                     maximum: 1088
+                default: {}
               transport:
                 type: object
                 description: How updates are encoded
@@ -984,6 +946,8 @@ spec:
                 minimum: 0
                 maximum: 100
             x-kubernetes-validations:
+            - rule: has(self.model.auto) || has(self.rounds.count)
+              message: rounds.count is required, unless model.auto chooses it
             - rule: '!has(self.model.script) || has(self.model.script.configMap) || (has(self.image) && self.image.contains(''@sha256:''))'
               message: 'a script without configMap is a file in the trainer image: name that image in spec.image, by digest
                 (registry/name@sha256:...), because hospitals approve the code by it'
@@ -1166,20 +1130,139 @@ spec:
         - rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][-a-z0-9]*$')
           message: a job's name has at most 40 characters, starts with a letter and has no dot
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.planDigest) || ((has(self.spec.model) == has(oldSelf.spec.model)
-            && (!has(self.spec.model) || self.spec.model == oldSelf.spec.model)) && (has(self.spec.data) == has(oldSelf.spec.data)
-            && (!has(self.spec.data) || self.spec.data == oldSelf.spec.data)) && (has(self.spec.sites) == has(oldSelf.spec.sites)
-            && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.seed) == has(oldSelf.spec.seed)
-            && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training) == has(oldSelf.spec.training)
-            && (!has(self.spec.training) || self.spec.training == oldSelf.spec.training)) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
-            && (!has(self.spec.rounds) || self.spec.rounds == oldSelf.spec.rounds)) && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation)
-            && (!has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation)) && (has(self.spec.privacy)
-            == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation)
-            == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || self.spec.evaluation == oldSelf.spec.evaluation))
-            && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport) || self.spec.transport
-            == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking)
-            || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) &&
-            (!has(self.spec.resources) || self.spec.resources == oldSelf.spec.resources)) && (has(self.spec.podTemplate) ==
-            has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
+            && (!has(self.spec.model) || (has(self.spec.model.auto) == has(oldSelf.spec.model.auto) && (!has(self.spec.model.auto)
+            || self.spec.model.auto == oldSelf.spec.model.auto)) && (has(self.spec.model.network) == has(oldSelf.spec.model.network)
+            && (!has(self.spec.model.network) || (has(self.spec.model.network.name) == has(oldSelf.spec.model.network.name)
+            ? !has(self.spec.model.network.name) || self.spec.model.network.name == oldSelf.spec.model.network.name : !has(self.spec.model.auto)
+            && (has(self.spec.model.network.name) ? self.spec.model.network.name : oldSelf.spec.model.network.name) == "SegResNet")
+            && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args) && (!has(self.spec.model.network.args)
+            || self.spec.model.network.args == oldSelf.spec.model.network.args)))) && (has(self.spec.model.bundle) == has(oldSelf.spec.model.bundle)
+            && (!has(self.spec.model.bundle) || self.spec.model.bundle == oldSelf.spec.model.bundle)) && (has(self.spec.model.script)
+            == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script == oldSelf.spec.model.script))
+            && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial) || self.spec.model.initial
+            == oldSelf.spec.model.initial)) && (has(self.spec.model.local) == has(oldSelf.spec.model.local) && (!has(self.spec.model.local)
+            || self.spec.model.local == oldSelf.spec.model.local)))) && (has(self.spec.data) == has(oldSelf.spec.data) &&
+            (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset)
+            || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format) == has(oldSelf.spec.data.format)
+            ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format : !has(self.spec.model.auto)
+            && (has(self.spec.data.format) ? self.spec.data.format : oldSelf.spec.data.format) == "auto") && (has(self.spec.data.modalities)
+            == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities
+            : !has(self.spec.model.auto) && (has(self.spec.data.modalities) ? self.spec.data.modalities : oldSelf.spec.data.modalities)
+            == ["t1c", "t1n", "t2w", "t2f"]) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions)
+            || self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
+            && (!has(self.spec.data.patientPattern) || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern))
+            && (has(self.spec.data.validationFraction) == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction)
+            || self.spec.data.validationFraction == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
+            ? self.spec.data.validationFraction : oldSelf.spec.data.validationFraction) == 0.2) && (has(self.spec.data.unreadableCases)
+            == has(oldSelf.spec.data.unreadableCases) ? !has(self.spec.data.unreadableCases) || self.spec.data.unreadableCases
+            == oldSelf.spec.data.unreadableCases : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases
+            : oldSelf.spec.data.unreadableCases) == "skip") && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
+            && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)))) && (has(self.spec.sites)
+            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.seed)
+            == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
+            == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
+            ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
+            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs : oldSelf.spec.training.localEpochs)
+            == 2) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
+            || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
+            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
+            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal : oldSelf.spec.training.proximal)
+            == 0.0) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
+            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
+            ? self.spec.training.batchSize : oldSelf.spec.training.batchSize) == 1) && (has(self.spec.training.optimizer)
+            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
+            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
+            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
+            ? self.spec.training.optimizer.name : oldSelf.spec.training.optimizer.name) == "Adam") && (has(self.spec.training.optimizer.lr)
+            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
+            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
+            self.spec.training.optimizer.lr : oldSelf.spec.training.optimizer.lr) == 0.0001) && (has(self.spec.training.optimizer.weightDecay)
+            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
+            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
+            ? self.spec.training.optimizer.weightDecay : oldSelf.spec.training.optimizer.weightDecay) == 0.0) && (has(self.spec.training.optimizer.schedule)
+            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
+            ? self.spec.training.optimizer.schedule : oldSelf.spec.training.optimizer.schedule) == "constant"))) && (has(self.spec.training.loss)
+            == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss == oldSelf.spec.training.loss
+            : !has(self.spec.model.auto) && (has(self.spec.training.loss) ? self.spec.training.loss : oldSelf.spec.training.loss)
+            == "DiceFocal") && (has(self.spec.training.amp) == has(oldSelf.spec.training.amp) ? !has(self.spec.training.amp)
+            || self.spec.training.amp == oldSelf.spec.training.amp : !has(self.spec.model.auto) && (has(self.spec.training.amp)
+            ? self.spec.training.amp : oldSelf.spec.training.amp) == true) && (has(self.spec.training.patch) == has(oldSelf.spec.training.patch)
+            ? !has(self.spec.training.patch) || self.spec.training.patch == oldSelf.spec.training.patch : !has(self.spec.model.auto)
+            && (has(self.spec.training.patch) ? self.spec.training.patch : oldSelf.spec.training.patch) == [128, 128, 128])
+            && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing) && (!has(self.spec.training.spacing)
+            || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.cacheRate) == has(oldSelf.spec.training.cacheRate)
+            ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate == oldSelf.spec.training.cacheRate : !has(self.spec.model.auto)
+            && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate : oldSelf.spec.training.cacheRate) == 1.0)
+            && (has(self.spec.training.weightCap) == has(oldSelf.spec.training.weightCap) && (!has(self.spec.training.weightCap)
+            || self.spec.training.weightCap == oldSelf.spec.training.weightCap)) && (has(self.spec.training.differentialPrivacy)
+            == has(oldSelf.spec.training.differentialPrivacy) && (!has(self.spec.training.differentialPrivacy) || (has(self.spec.training.differentialPrivacy.noiseMultiplier)
+            == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier) && (!has(self.spec.training.differentialPrivacy.noiseMultiplier)
+            || self.spec.training.differentialPrivacy.noiseMultiplier == oldSelf.spec.training.differentialPrivacy.noiseMultiplier))
+            && (has(self.spec.training.differentialPrivacy.targetEpsilon) == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon)
+            && (!has(self.spec.training.differentialPrivacy.targetEpsilon) || self.spec.training.differentialPrivacy.targetEpsilon
+            == oldSelf.spec.training.differentialPrivacy.targetEpsilon)) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
+            == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm) ? !has(self.spec.training.differentialPrivacy.maxGradNorm)
+            || self.spec.training.differentialPrivacy.maxGradNorm == oldSelf.spec.training.differentialPrivacy.maxGradNorm
+            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm) ? self.spec.training.differentialPrivacy.maxGradNorm
+            : oldSelf.spec.training.differentialPrivacy.maxGradNorm) == 1.0) && (has(self.spec.training.differentialPrivacy.delta)
+            == has(oldSelf.spec.training.differentialPrivacy.delta) ? !has(self.spec.training.differentialPrivacy.delta) ||
+            self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta : !has(self.spec.model.auto)
+            && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta : oldSelf.spec.training.differentialPrivacy.delta)
+            == 1e-05))) && (has(self.spec.training.activation) == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation)
+            || self.spec.training.activation == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization)
+            == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization) || self.spec.training.normalization
+            == oldSelf.spec.training.normalization)) && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror)
+            && (!has(self.spec.training.mirror) || self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation)
+            == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability)
+            == has(oldSelf.spec.training.augmentation.probability) ? !has(self.spec.training.augmentation.probability) ||
+            self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability : !has(self.spec.model.auto)
+            && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability : oldSelf.spec.training.augmentation.probability)
+            == 0.2) && (has(self.spec.training.augmentation.rotation) == has(oldSelf.spec.training.augmentation.rotation)
+            ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation == oldSelf.spec.training.augmentation.rotation
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.rotation) ? self.spec.training.augmentation.rotation
+            : oldSelf.spec.training.augmentation.rotation) == 0.0) && (has(self.spec.training.augmentation.scaling) == has(oldSelf.spec.training.augmentation.scaling)
+            ? !has(self.spec.training.augmentation.scaling) || self.spec.training.augmentation.scaling == oldSelf.spec.training.augmentation.scaling
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.scaling) ? self.spec.training.augmentation.scaling
+            : oldSelf.spec.training.augmentation.scaling) == 0.0) && (has(self.spec.training.augmentation.gamma) == has(oldSelf.spec.training.augmentation.gamma)
+            ? !has(self.spec.training.augmentation.gamma) || self.spec.training.augmentation.gamma == oldSelf.spec.training.augmentation.gamma
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.gamma) ? self.spec.training.augmentation.gamma
+            : oldSelf.spec.training.augmentation.gamma) == 0.0) && (has(self.spec.training.augmentation.noise) == has(oldSelf.spec.training.augmentation.noise)
+            ? !has(self.spec.training.augmentation.noise) || self.spec.training.augmentation.noise == oldSelf.spec.training.augmentation.noise
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.noise) ? self.spec.training.augmentation.noise
+            : oldSelf.spec.training.augmentation.noise) == 0.0) && (has(self.spec.training.augmentation.intensity) == has(oldSelf.spec.training.augmentation.intensity)
+            ? !has(self.spec.training.augmentation.intensity) || self.spec.training.augmentation.intensity == oldSelf.spec.training.augmentation.intensity
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity) ? self.spec.training.augmentation.intensity
+            : oldSelf.spec.training.augmentation.intensity) == 0.1))) && (has(self.spec.training.foregroundFraction) == has(oldSelf.spec.training.foregroundFraction)
+            && (!has(self.spec.training.foregroundFraction) || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction))
+            && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps)
+            || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
+            && (!has(self.spec.rounds) || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count)
+            || self.spec.rounds.count == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience)
+            && (!has(self.spec.rounds.patience) || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum)
+            == has(oldSelf.spec.rounds.quorum) && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum))
+            && (has(self.spec.rounds.minSites) == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) ||
+            self.spec.rounds.minSites == oldSelf.spec.rounds.minSites)) && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline)
+            ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto)
+            && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline : oldSelf.spec.rounds.deadline) == "30m") && (has(self.spec.rounds.grace)
+            == has(oldSelf.spec.rounds.grace) && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace))))
+            && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation) && (!has(self.spec.aggregation) || self.spec.aggregation
+            == oldSelf.spec.aggregation)) && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy)
+            || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) &&
+            (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every) ? !has(self.spec.evaluation.every)
+            || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto) && (has(self.spec.evaluation.every)
+            ? self.spec.evaluation.every : oldSelf.spec.evaluation.every) == 1) && (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric)
+            ? !has(self.spec.evaluation.metric) || self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto)
+            && (has(self.spec.evaluation.metric) ? self.spec.evaluation.metric : oldSelf.spec.evaluation.metric) == "") &&
+            (has(self.spec.evaluation.direction) == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction)
+            || self.spec.evaluation.direction == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction)
+            ? self.spec.evaluation.direction : oldSelf.spec.evaluation.direction) == "maximize") && (has(self.spec.evaluation.maxMetrics)
+            == has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
+            == oldSelf.spec.evaluation.maxMetrics)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
+            || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
+            (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
+            && (!has(self.spec.resources) || self.spec.resources == oldSelf.spec.resources)) && (has(self.spec.podTemplate)
+            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
             && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))
             && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
             == oldSelf.spec.backoffLimit)))'
