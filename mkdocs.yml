@@ -17,6 +17,7 @@ nav:
       - Run a hub: hub-admin.md
       - Run a site: hospital-admin.md
       - One server without Kubernetes: one-server.md
+      - GPUs: gpus.md
       - Images: images.md
       - Monitoring: monitoring.md
       - Alerts: alerts.md

@@ -57,6 +57,7 @@ class Reason(StrEnum):
     AFFINE_MISMATCH = "AffineMismatch"
     NETWORK_INVALID = "NetworkInvalid"
     BUNDLE_INVALID = "BundleInvalid"
+    GPU_UNUSABLE = "GpuUnusable"
     TRAINING_FAILED = "TrainingFailed"
     # outcomes of a job
     QUORUM_LOST = "QuorumLost"
@@ -112,6 +113,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.AFFINE_MISMATCH: "a case's volumes do not lie on one grid",
     Reason.NETWORK_INVALID: "the network cannot be built",
     Reason.BUNDLE_INVALID: "the MONAI bundle cannot be run",
+    Reason.GPU_UNUSABLE: "the trainer cannot compute on the GPU that it was allocated",
     Reason.TRAINING_FAILED: "local training failed",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
     Reason.MASKS_LOST: "too few sites are left to unmask the round; the next attempt repeats it with the others",

@@ -1,0 +1,103 @@
+"""Check that the GPUs work before a job starts. A child process does it, because the agent imports no torch."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import re
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from fedward_protocol.reasons import Reason, RefusedError
+
+VARIABLE = "FEDWARD_GPUS"
+"""The number of GPUs that must work; the site's operator sets it."""
+TIMEOUT_S = 300.0
+"""Loading torch and CUDA from a cold disk can take minutes; a broken driver can hang for ever."""
+_DRIVER = Path("/proc/driver/nvidia/version")
+_LONGEST_PROBLEM = 1000
+
+_log = logging.getLogger(__name__)
+
+
+async def require_allocated_gpus() -> None:
+    """Run a convolution on each allocated GPU; do nothing if none was allocated.
+
+    Raises:
+        RefusedError: GPU_UNUSABLE.
+    """
+    if not _allocated():
+        return
+    if find_spec("torch") is None:
+        _log.warning("the GPUs are not checked, because the image has no PyTorch")
+        return
+    report = await examine_gpus()
+    if not report["usable"]:
+        versions = f"driver {report['driver'] or 'not found'}, image with CUDA {report['cuda'] or 'missing'}"
+        remedy = "check the policy's gpus.runtimeClassName, update the driver, or use an image built for this card"
+        raise RefusedError(Reason.GPU_UNUSABLE, f"{report['problem']} ({versions}); {remedy}")
+    _log.info("the GPUs work: %s", json.dumps(report))
+
+
+def print_gpus() -> int:
+    """Print the report of `examine_gpus` as one line of JSON; return 0 if the GPUs work, otherwise 1."""
+    report = asyncio.run(examine_gpus())
+    sys.stdout.write(json.dumps(report) + "\n")
+    return 0 if report["usable"] else 1
+
+
+async def examine_gpus() -> dict[str, Any]:
+    """Run a convolution on each visible GPU.
+
+    Returns:
+        `usable`, or else the `problem`; the versions of `driver`, `torch` and `cuda`, None where unknown; and `gpus`,
+        each with `card`, `memoryGiB` and `precision`.
+    """
+    report: dict[str, Any] = {"driver": _driver_version(), "torch": None, "cuda": None, "gpus": []}
+    with TemporaryDirectory(prefix="fedward-") as folder:
+        result = Path(folder, "gpus.json")
+        problem = await _run_check(result)
+        if problem is None:
+            report |= json.loads(await asyncio.to_thread(result.read_bytes))
+            problem = report["problem"]
+    needed = max(1, _allocated())
+    if problem is None and len(report["gpus"]) < needed:
+        problem = f"PyTorch finds {len(report['gpus'])} of {needed} GPUs"
+    return {"usable": problem is None, **report, "problem": problem and problem[:_LONGEST_PROBLEM]}
+
+
+async def _run_check(result: Path) -> str | None:
+    """Let a child process write `result`; return why it did not."""
+    command = (sys.executable, "-m", "fedward_imaging.gpu_check", str(result))
+    process = await asyncio.create_subprocess_exec(
+        *command, stdin=asyncio.subprocess.DEVNULL, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
+    )
+    try:
+        output, _ = await asyncio.wait_for(process.communicate(), TIMEOUT_S)
+    except TimeoutError:
+        return f"a convolution did not end within {TIMEOUT_S:.0f} s"
+    finally:
+        if process.returncode is None:
+            process.kill()
+    if process.returncode == 0:
+        return None
+    last_line = output.decode(errors="replace").strip().rpartition("\n")[2]
+    return f"the check ended with exit code {process.returncode}: {last_line or 'no output'}"
+
+
+def _allocated() -> int:
+    count = os.environ.get(VARIABLE, "")
+    return int(count) if count.isdecimal() else 0
+
+
+def _driver_version() -> str | None:
+    try:
+        found = re.search(r"\s(\d{3,}\.[\d.]+)\s", _DRIVER.read_text(encoding="utf-8"))
+    except OSError:
+        return None
+    return found[1] if found else None
