@@ -152,7 +152,7 @@ async def add_site_controllers(
     from fedward_operator.site.inspection import PolicyReconciler
     from fedward_operator.site.membership import Membership, SecretStore, offer_of, signing_key
     from fedward_operator.site.mirror import Mirror
-from fedward_operator.site.reconciler import SiteJobReconciler, keep_network_policies
+    from fedward_operator.site.reconciler import SiteJobReconciler, keep_network_policies
 
     settings = SiteSettings(**{field.name: getattr(options, field.name) for field in fields(SiteSettings)})
     client, namespace = manager.client, settings.namespace

@@ -283,7 +283,9 @@ KINDS = (
             },
             "spec.training.differentialPrivacy": _one_of("noiseMultiplier", "targetEpsilon"),
             "spec.model": {
-                MODEL_NEEDED: "has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)",
+                MODEL_NEEDED: (
+                    "has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)"
+                ),
                 AUTO_IS_BUILT_IN: "!has(self.auto) || !(has(self.bundle) || has(self.script))",
             },
             "spec.model.initial": {
