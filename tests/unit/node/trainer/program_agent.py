@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
+import sys
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -64,9 +65,11 @@ def run(
 def _main(patch: pytest.MonkeyPatch, job: Job, folder: Path) -> None:
     from fedward_node.trainer.programs import segmentation
 
+    training = sys.modules[segmentation.train.__module__]
+
     job.write(folder / "job.json")
     patch.setenv(VARIABLE, str(folder / "job.json"))
-    patch.setattr(segmentation, "SAVE_EVERY_S", 0.0)
+    patch.setattr(training, "SAVE_EVERY_S", 0.0)
     fedward.job.cache_clear()
     segmentation.main()
 
