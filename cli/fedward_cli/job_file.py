@@ -13,9 +13,9 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
 
-import yaml
 from pydantic import BaseModel, ValidationError
 
+from fedward_cli import yaml_text
 from fedward_cli.errors import InputError
 from fedward_cli.new_job import new_job, site_documents
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
@@ -31,21 +31,6 @@ _KINDS: dict[str, type[Resource]] = {
     kind.__name__: kind for kind in (FederatedJob, FederatedSite, SitePolicy, ConfigMap)
 }
 _Kind = TypeVar("_Kind", FederatedSite, SitePolicy, ConfigMap)
-
-
-class _Loader(yaml.SafeLoader):
-    """Reads scalars by YAML 1.2, as kubectl does: `1e-4` is a number, `no` and `12:30` are text."""
-
-
-_Loader.yaml_implicit_resolvers = {}
-for _tag, _pattern, _first in (
-    ("null", r"~|null|", ["~", "n", ""]),
-    ("bool", r"true|false", ["t", "f"]),
-    ("int", r"[-+]?(0|[1-9][0-9]*)", list("-+0123456789")),
-    ("float", r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?", list("-+.0123456789")),
-    ("merge", r"<<", ["<"]),
-):
-    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{_tag}", re.compile(f"^(?:{_pattern})$"), _first)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,17 +110,7 @@ class JobFile:
     def manifest(self) -> str:
         """Return what a hub needs of the file as YAML: the job and its code, without sites and folders."""
         kept = [each for each in self.documents if each["kind"] in ("FederatedJob", "ConfigMap")]
-        return yaml.dump_all(kept, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=120)
-
-
-class _Dumper(yaml.SafeDumper):
-    """Writes text of several lines as a block."""
-
-
-_Dumper.add_representer(
-    str,
-    lambda dumper, text: dumper.represent_scalar("tag:yaml.org,2002:str", text, style="|" if "\n" in text else None),
-)
+        return yaml_text.dump_all(kept)
 
 
 def load_job(
@@ -174,6 +149,7 @@ def load_job(
         raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
     found = _validate(path, documents)
     job = next(each for each in found if isinstance(each, FederatedJob))
+    _check_network_arguments(path, job)
     if folders:
         added = list(site_documents(folders, job.spec.data.dataset))
         documents, found = documents + added, found + _validate(path, added)
@@ -187,6 +163,14 @@ def load_job(
     return loaded
 
 
+def _check_network_arguments(file: Path, job: FederatedJob) -> None:
+    """Refuse `no` and `off`, which no schema catches here: as text they would count as true."""
+    network = job.spec.model.network
+    for name, value in network.args.items() if network else ():
+        if isinstance(value, str) and value.lower() in yaml_text.OLD_BOOLEANS:
+            raise InputError(f'{file}: spec.model.network.args.{name}: write true or false, not "{value}"')
+
+
 def _site(name: str) -> FederatedSite:
     document = {"apiVersion": API_VERSION, "kind": "FederatedSite", "metadata": {"name": name}}
     return FederatedSite.model_validate(document)
@@ -194,14 +178,16 @@ def _site(name: str) -> FederatedSite:
 
 def _read_yaml(file: Path) -> list[dict[str, Any]]:
     try:
-        documents = [each for each in yaml.load_all(file.read_text(encoding="utf-8"), _Loader) if each is not None]
+        with file.open("rb") as opened:
+            text = opened.read(yaml_text.MAX_NBYTES + 1)
+        documents = [each for each in yaml_text.load_all(text) if each is not None]
     except OSError as error:
         raise InputError(f"{file}: {error.strerror}") from error
-    except (yaml.YAMLError, ValueError, TypeError) as error:
-        raise InputError(f"{file}: is not YAML: {' '.join(str(error).split())}") from error
+    except yaml_text.YamlError as error:
+        raise InputError(f"{file}: {error}") from error
     for each in documents:
         kind = each.get("kind") if isinstance(each, dict) else None
-        if kind not in _KINDS:
+        if str(kind) not in _KINDS:
             raise InputError(
                 f"{file}: unknown kind {kind!r}{_suggestion(str(kind), _KINDS)}; known: {', '.join(_KINDS)}"
             )
@@ -211,8 +197,8 @@ def _read_yaml(file: Path) -> list[dict[str, Any]]:
 def _apply_override(job: dict[str, Any], override: str) -> None:
     """Apply `rounds.count=5` or `privacy.filters[0].maxNorm=2` to a job's spec."""
     name, separator, text = override.partition("=")
-    path = [int(part) if part.isdigit() else part for part in re.split(r"[.\[\]]+", f"spec.{name}") if part]
-    if not separator or not name:
+    path = [int(part) if part.isdecimal() else part for part in re.split(r"[.\[\]]+", f"spec.{name}") if part]
+    if not separator or not 1 < len(path) <= yaml_text.MAX_DEPTH:
         raise InputError(f'--set {override}: must look like "rounds.count=5"')
     target: Any = job
     try:
@@ -220,9 +206,9 @@ def _apply_override(job: dict[str, Any], override: str) -> None:
             if isinstance(target, dict) and target.get(key) is None:
                 target[key] = {}
             target = target[key]
-        target[path[-1]] = yaml.load(text, _Loader)  # noqa: S506 - a SafeLoader
-    except yaml.YAMLError as error:
-        raise InputError(f"--set {override}: is not YAML: {' '.join(str(error).split())}") from error
+        target[path[-1]] = next(iter(yaml_text.load_all(text)), None)
+    except yaml_text.YamlError as error:
+        raise InputError(f"--set {override:.200}: {error}") from error
     except (KeyError, IndexError, TypeError) as error:
         raise InputError(f"--set {override}: the job has no such field") from error
 
