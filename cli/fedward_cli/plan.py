@@ -7,12 +7,13 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-import yaml
 from pydantic.alias_generators import to_camel
 
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
+from fedward_cli.local.machine import VISIBLE_GPUS
 from fedward_cli.local.processes import TRAINER, environment
+from fedward_cli.yaml_text import dump_all
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import TERMINATION_LOG
 
@@ -39,7 +40,7 @@ def plan_document(job: JobFile) -> str:
     document: dict[str, Any] = {"plan": shown}
     if job.policies:
         document["sites"] = {site: _site(job, plan, site) for site in plan.sites}
-    return yaml.safe_dump(document, sort_keys=False, allow_unicode=True)
+    return dump_all([document])
 
 
 def notes(job: JobFile) -> list[str]:
@@ -72,7 +73,7 @@ def create_first_model(plan: Plan, source: Path) -> None:
         termination_log.touch()
         done = subprocess.run(  # noqa: S603 - our own program
             [*TRAINER, "initialise", "--plan", str(plan_file), "--out", str(Path(name, "first.safetensors"))],
-            env=environment(1) | {TERMINATION_LOG: str(termination_log)},
+            env=environment(1) | {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: ""},
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 from fedward_cli.local.folder import Folder
+from fedward_cli.local.machine import cores
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment
 from fedward_cli.results import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_protocol.plan import Plan
@@ -40,7 +40,7 @@ async def train_baselines(folder: Folder, sites: Mapping[str, Path], train: Trai
             say(f"baseline: training on {'all sites together' if name == '.central' else name}")
             data = [part for site in pooled for part in ("--data", f"{site}={sites[site]}")]
             arguments = ("--plan", str(folder.plan), "--model", str(folder.initial), *data, "--out", str(out))
-            if not await train(f"baseline-{name}", os.cpu_count() or 1, "baseline", *arguments):
+            if not await train(f"baseline-{name}", cores(), "baseline", *arguments):
                 return
         runs[name] = parse(BaselineRun, out.read_bytes(), str(out))
     central = runs.pop(".central")
@@ -52,7 +52,7 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
     outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.sites[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}
-    threads = max(1, (os.cpu_count() or 1) // max(1, len(missing)))
+    threads = max(1, cores() // max(1, len(missing)))
     common = ("examples", "--plan", str(folder.plan), "--model", str(folder.model))
     await asyncio.gather(
         *(

@@ -19,7 +19,7 @@ from types import TracebackType
 from typing import IO, cast
 
 from fedward import forkserver
-from fedward_cli.local import reaper
+from fedward_cli.local import machine, reaper
 from fedward_cli.local.folder import Attempt, Folder
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.plan import Plan
@@ -67,7 +67,9 @@ class Commands:
 
     def __init__(self, folder: Folder, attempt: Attempt, addresses: Addresses, forkserver: Path | None = None) -> None:
         self._folder, self._attempt, self._addresses = folder, attempt, addresses
-        self._threads = max(1, (os.cpu_count() or 1) // len(attempt.plan.sites))
+        self._threads = max(1, machine.cores() // len(attempt.plan.sites))
+        script = attempt.plan.model.script
+        self._gpus = machine.share_gpus(machine.gpus(), attempt.plan.sites, script.processes if script else 1)
         self._modules = preloaded(attempt.plan)
         self._forkserver = forkserver if self._modules and hasattr(os, "pidfd_open") else None
 
@@ -79,11 +81,11 @@ class Commands:
         return replace(self._training("programs"), argv=(sys.executable, *arguments))
 
     def initialise(self) -> Command:
-        """Create the first model."""
+        """Create the first model, without a GPU as at a hub."""
         folder = self._folder
         weights = ("--weights", str(folder.weights)) if self._attempt.plan.model.initial else ()
         arguments = ("--plan", str(folder.plan), "--out", str(folder.initial), *weights)
-        return self._training("initialise", "initialise", *arguments)
+        return self._training("initialise", "initialise", *arguments, gpus="")
 
     def aggregator(self) -> Command:
         folder, addresses = self._folder, self._addresses
@@ -110,15 +112,18 @@ class Commands:
             *("run", "--plan", str(folder.plan), "--job-token", str(folder.job_token(site)), "--data", str(data)),
             *("--state", str(folder.trainer(site)), "--gateway", self._addresses.gateways[site]),
             *("--gateway-ca", str(folder.tls(site) / "ca.crt")),
+            gpus=self._gpus.get(site),
         )
 
     def _serving(self, name: str, *arguments: str) -> Command:
         return Command(name, (sys.executable, *arguments), self._folder.log(name), environment(1))
 
-    def _training(self, name: str, *arguments: str) -> Command:
+    def _training(self, name: str, *arguments: str, gpus: str | None = None) -> Command:
         termination_log = self._folder.termination_log(name)
         termination_log.write_text("")  # of an earlier attempt
         variables = environment(self._threads) | {TERMINATION_LOG: str(termination_log)}
+        if gpus is not None:
+            variables[machine.VISIBLE_GPUS] = gpus
         if self._forkserver is not None:
             variables[forkserver.VARIABLE] = str(self._forkserver)
         return Command(name, (*TRAINER, *arguments), self._folder.log(name), variables)
