@@ -178,6 +178,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
                 f"{folder.out}: contains a run of another plan; choose another --out, or restore the job:",
                 *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),
             )
+        plan = before  # with the stored bytes, whose digest the journal contains
     else:
         plan = job.plan(str(uuid.uuid4()))
         if job.weights is not None:
