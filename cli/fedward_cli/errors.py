@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -32,3 +33,8 @@ def damaged(where: str, error: ValidationError) -> InputError:
     field = "".join(f"{part}: " for part in (".".join(map(str, first["loc"])),) if part)
     advice = "the file is damaged, or not from a run; restore it, or name another folder"
     return InputError(f"{where}: {field}{first['msg']}: {advice}")
+
+
+def printable(text: str) -> str:
+    """Remove escape sequences and control characters, except for line feeds and tabs."""
+    return re.sub(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", text)

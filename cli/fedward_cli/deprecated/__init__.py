@@ -1,0 +1,1 @@
+"""Commands and options of the first release that `--help` no longer lists."""
