@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any
 
 import numpy as np
 import torch
@@ -13,6 +12,9 @@ import torch
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+
+_LEAST_NOISE = 0.05
+"""Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
 
 
 def check_layers(network: torch.nn.Module) -> None:
@@ -79,25 +81,43 @@ class DpSgd:
 
     def privacy_loss(self, steps: int) -> dict[str, float]:
         """Return the ε and δ of so many steps, as arguments of `task.submit`."""
-        accountant = _accountant().compose(self._event(self.noise_multiplier, steps))
-        return {"epsilon": accountant.get_epsilon(self._settings.delta), "delta": self._settings.delta}
+        return {"epsilon": self._epsilon(self.noise_multiplier, steps), "delta": self._settings.delta}
 
     def _calibrate(self, steps: int) -> float:
-        """Return the noise multiplier with which so many steps reach `target_epsilon`."""
-        from dp_accounting import calibrate_dp_mechanism
+        """Return the least noise multiplier, to 0.1 %, with which so many steps stay within `target_epsilon`.
 
-        target = (self._settings.target_epsilon, self._settings.delta)
-        return float(calibrate_dp_mechanism(_accountant, lambda noise: self._event(noise, steps), *target, tol=1e-3))
+        dp-accounting's own search would use one discretisation for all multipliers.
+        """
+        target = self._settings.target_epsilon
+        assert target is not None
+        too_little = _LEAST_NOISE
+        enough = 1.0
+        while self._epsilon(enough, steps) > target:
+            too_little = enough
+            enough *= 2
+        while enough > 1.001 * too_little:
+            middle = (too_little + enough) / 2
+            if self._epsilon(middle, steps) > target:
+                too_little = middle
+            else:
+                enough = middle
+        return enough
 
-    def _event(self, noise_multiplier: float, steps: int) -> Any:
+    def _epsilon(self, noise_multiplier: float, steps: int) -> float:
         from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
+        from dp_accounting.pld import PLDAccountant
 
         step = PoissonSampledDpEvent(self._rate, GaussianDpEvent(noise_multiplier))
-        return SelfComposedDpEvent(step, steps)
+        accountant = PLDAccountant(value_discretization_interval=_interval(self._rate, noise_multiplier))
+        accountant.compose(SelfComposedDpEvent(step, steps))
+        return float(accountant.get_epsilon(self._settings.delta))
 
 
-def _accountant() -> Any:
-    from dp_accounting.pld import PLDAccountant
+def _interval(rate: float, noise_multiplier: float) -> float:
+    """Return the width to which privacy losses are rounded; ε is an upper bound with any.
 
-    # The default of 1e-4 takes gigabytes. The result stays an upper bound, within 1 % for an ε above 1.
-    return PLDAccountant(value_discretization_interval=1e-3)
+    Rounding adds to the loss of every step, so it must be small beside that loss's standard deviation. A width that
+    is always small would take gigabytes where the losses are large.
+    """
+    deviation = rate * math.sqrt(math.expm1(noise_multiplier**-2))
+    return min(1e-3, deviation / 5)

@@ -90,6 +90,14 @@ def test_renyi_accounting_gives_published_values_and_ours_is_tighter(patients, b
     assert ours < renyi.get_epsilon(1e-5) < published
 
 
+@pytest.mark.parametrize(("patients", "noise", "steps"), [(1000, 3.0, 600_000), (100, 20.0, 250_000)])
+def test_long_jobs_cost_what_the_central_limit_theorem_gives(patients, noise, steps):
+    from opacus.accountants.analysis.gdp import compute_eps_poisson  # Bu et al., 2020
+
+    limit = compute_eps_poisson(steps=steps, noise_multiplier=noise, sample_rate=1 / patients, delta=1e-5)
+    assert limit <= dp_sgd(patients, 1, noiseMultiplier=noise).privacy_loss(steps)["epsilon"] < 1.01 * limit
+
+
 def test_a_target_is_for_all_rounds_and_takes_more_noise_with_fewer_patients():
     few, many = (dp_sgd(count, 2, rounds=5, steps=4, targetEpsilon=4.0) for count in (8, 80))
     assert few.noise_multiplier > 2 * many.noise_multiplier
