@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -17,7 +18,7 @@ _log = logging.getLogger(__name__)
 
 
 def prepare_device() -> tuple[torch.device, int]:
-    """Choose a GPU if there is one, and make torch compute repeatably.
+    """Choose a GPU if there is one, and set torch up for it.
 
     Returns:
         The device, and the number of threads.
@@ -32,12 +33,28 @@ def prepare_device() -> tuple[torch.device, int]:
             torch.version.cuda or "(this PyTorch has none: the image is built for CPUs)",
         )
     quota = _QUOTA.read_text() if _QUOTA.is_file() else ""
-    threads = thread_count(os.environ, len(os.sched_getaffinity(0)), quota)
+    threads = thread_count(os.environ, _allowed_cores(), quota)
     torch.set_num_threads(threads)
-    # Some 3D operations have no deterministic form on a GPU; there they only warn.
-    torch.use_deterministic_algorithms(True, warn_only=device.type == "cuda")
-    torch.backends.cudnn.benchmark = False
+    choose_algorithms(device)
     return device, threads
+
+
+def choose_algorithms(device: torch.device) -> None:
+    """Compute repeatably on a CPU, and fast on a GPU.
+
+    On a GPU some 3D operations have no deterministic form, and that of trilinear upsampling is slow.
+    """
+    is_gpu = device.type == "cuda"
+    torch.use_deterministic_algorithms(not is_gpu)
+    torch.backends.cudnn.deterministic = not is_gpu
+    torch.backends.cudnn.benchmark = is_gpu
+
+
+def _allowed_cores() -> int:
+    cores = os.cpu_count() or 1
+    if sys.platform == "linux":
+        cores = len(os.sched_getaffinity(0))
+    return cores
 
 
 def half_precision(device: torch.device) -> torch.dtype | None:

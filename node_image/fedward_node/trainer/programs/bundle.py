@@ -314,7 +314,7 @@ class Rounds:
         state.iteration, state.epoch, state.max_epochs = 0, 0, task.epochs or 1
         self._rewind((task.round - 1) * state.max_epochs)
         seed = task.seed % _SEEDS
-        set_determinism(seed)
+        _seed_generators(seed)
         set_rnd(getattr(trainer.data_loader, "dataset", None), seed)
         losses = []
 
@@ -395,6 +395,14 @@ def _loss(output: Any) -> float:
 
 def _is_scalar(value: Any) -> bool:
     return isinstance(value, int | float | np.number) or (isinstance(value, torch.Tensor) and value.numel() == 1)
+
+
+def _seed_generators(seed: int) -> None:
+    """Seed Python, NumPy, torch and MONAI, but keep cuDNN's settings, which MONAI would change to slow ones."""
+    cudnn = torch.backends.cudnn
+    settings = cudnn.deterministic, cudnn.benchmark
+    set_determinism(seed)
+    cudnn.deterministic, cudnn.benchmark = settings
 
 
 def _state(part: Any) -> dict[str, Any]:
