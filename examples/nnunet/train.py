@@ -7,6 +7,7 @@
 #     --set training.localSteps=250 --set evaluation.metric=dice
 
 import json
+import os
 
 import numpy as np
 import torch
@@ -19,6 +20,9 @@ from plans import DESCRIPTION, PLANS
 import fedward
 
 CONFIGURATION = "3d_fullres"
+
+# On a GPU nnU-Net calls torch.compile, which needs a C compiler; the trainer image has none.
+os.environ.setdefault("nnUNet_compile", "false")
 
 
 def build_network():
