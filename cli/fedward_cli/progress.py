@@ -27,6 +27,7 @@ class SiteProgress:
     value: float | None = None
     stage: str = ""
     fraction: float = 0.0
+    round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +38,7 @@ class Progress:
         round: the open round, or the last one.
         value: the job's metric of the last model that all sites evaluated, the mean over their cases.
         outcome: how the job ended; None while it runs.
+        started: when this attempt started, in ISO 8601.
     """
 
     name: str
@@ -47,7 +49,10 @@ class Progress:
     metric: str
     value: float | None
     sites: tuple[SiteProgress, ...]
-    outcome: Literal["Completed", "Failed"] | None = None
+    outcome: Literal["Completed", "Failed", "Stopped"] | None = None
+    namespace: str = ""
+    attempt: int = 0
+    started: str | None = None
 
 
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from datetime import datetime
 
 from rich.console import Console, Group
 from rich.live import Live
-from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
+from rich.progress import BarColumn, TextColumn
 from rich.progress import Progress as ProgressBar
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
+from fedward_cli.errors import printable
 from fedward_cli.progress import Progress, SiteProgress
+from fedward_cli.remaining import RemainingTime, in_words
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
@@ -33,17 +36,21 @@ class View:
 class Lines(View):
     """Writes a line when round, state or the awaited sites change, and when a site has a problem or recovers."""
 
-    def __init__(self, write: Callable[[str], None]) -> None:
+    def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
         self._write = write
+        self._clock = clock
+        self._remaining = RemainingTime()
         self._last: tuple[object, ...] = ()
         self._problems: dict[str, str] = {}
 
     def show(self, progress: Progress) -> None:
         state = "Training" if progress.state == "Aggregating" else progress.state
-        current = (progress.round, state, progress.message if state.startswith("Waiting") else "")
+        left = self._remaining.update(progress, self._clock())
+        awaited = progress.message if state.startswith("Waiting") else ""
+        current = (progress.round, state, awaited, left is None)
         if current != self._last:
             self._last = current
-            self.say(_summary(progress))
+            self.say(_summary(progress, left))
         for site in progress.sites:
             problem = "" if site.state in _HEALTHY and not site.reason else _why(site) or site.state
             if problem != self._problems.get(site.name, "") and progress.outcome is None:
@@ -52,7 +59,7 @@ class Lines(View):
             self._problems[site.name] = problem
 
     def say(self, text: str) -> None:
-        self._write(f"{datetime.now():%H:%M:%S} {text}")
+        self._write(f"{datetime.now():%H:%M:%S} {printable(text)}")
 
 
 class LiveTable(View):
@@ -60,13 +67,15 @@ class LiveTable(View):
 
     def __init__(self, console: Console) -> None:
         self._console, self._live = console, Live(console=console, refresh_per_second=2)
-        columns = (BarColumn(24), TextColumn("{task.description}", markup=False), TimeRemainingColumn())
-        self._rounds = ProgressBar(*columns, speed_estimate_period=86400)
+        columns = (BarColumn(24), TextColumn("{task.description}", markup=False, table_column=Column(no_wrap=False)))
+        self._rounds = ProgressBar(*columns)
         self._bar = self._rounds.add_task("")
+        self._remaining = RemainingTime()
 
     def show(self, progress: Progress) -> None:
         done = progress.rounds if progress.outcome == "Completed" else max(0, progress.round - 1)
-        self._rounds.update(self._bar, description=_summary(progress), total=progress.rounds or 1, completed=done)
+        summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
+        self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
         table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
         for site in progress.sites:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
@@ -77,19 +86,20 @@ class LiveTable(View):
         self._live.start()
 
     def say(self, text: str) -> None:
-        self._console.print(Text(text))
+        self._console.print(Text(printable(text)))
 
     def close(self) -> None:
         self._live.stop()
 
 
-def _summary(progress: Progress) -> str:
+def _summary(progress: Progress, seconds_left: float | None) -> str:
     there = sum(site.state in _HEALTHY and site.state != "Absent" for site in progress.sites)
     parts = (
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
         f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
         f"{progress.metric} {progress.value:.3f}" if progress.value is not None else "",
+        in_words(seconds_left) if seconds_left is not None else "",
         # A healthy state's message repeats the round.
         progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",
     )
@@ -97,4 +107,4 @@ def _summary(progress: Progress) -> str:
 
 
 def _why(site: SiteProgress) -> str:
-    return f"{site.reason} {site.message}".strip()
+    return printable(f"{site.reason} {site.message}").strip()
