@@ -1,11 +1,11 @@
-"""The records of a run's output folder: `result.json`, `metrics.jsonl`, `rounds.jsonl` and `baselines.json`."""
+"""The records of a run's output folder: `result.json`, `metrics.jsonl`, `rounds.jsonl` and others."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Any, Literal, TypeVar
 
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, ValidationError
 from pydantic.alias_generators import to_camel
@@ -18,6 +18,9 @@ RESULT = "result.json"
 METRICS = "metrics.jsonl"
 ROUNDS = "rounds.jsonl"
 BASELINES = "baselines.json"
+CONFIGURATION = "configuration.json"
+LABELS = "labels.json"
+WARNINGS = "warnings.json"
 EXAMPLES = "examples"
 REPORT = "report.html"
 
@@ -172,6 +175,15 @@ class Network(Record):
     """Differential privacy of each patient that the built-in program was asked for."""
 
 
+class Segmentation(Record):
+    """What the built-in task segments."""
+
+    regions: tuple[str, ...]
+    is_brats: bool = False
+    """Whether these are the regions of BraTS, scored by its convention."""
+    dimensions: Literal[2, 3] = 3
+
+
 class Result(Record):
     """`result.json`."""
 
@@ -180,6 +192,7 @@ class Result(Record):
     namespace: str = ""
     federation: str = ""
     network: Network | None = None
+    segmentation: Segmentation | None = None
     seed: Count = 0
     attempt: AttemptNumber = 1
     software: str = ""
@@ -222,6 +235,37 @@ class Baselines(Record):
 
     local: dict[str, BaselineRun] = {}
     central: BaselineRun | None = None
+
+
+class DataWarning(Record):
+    """A problem of a site's data, or a difference between sites. It names no case, because reports are passed on."""
+
+    code: str
+    sites: tuple[str, ...]
+    message: str
+    remedy: str = ""
+
+
+class Warnings(Record):
+    """`warnings.json`."""
+
+    warnings: tuple[DataWarning, ...] = ()
+
+
+class Choice(Record):
+    """A field of the job's spec that was set automatically."""
+
+    field: str
+    value: Any
+    reason: str
+
+
+class Configuration(Record):
+    """`configuration.json`: the spec of an automatic job as the user gave it, and as it was completed."""
+
+    given: dict[str, Any]
+    spec: dict[str, Any]
+    choices: tuple[Choice, ...]
 
 
 def shown_metric(chosen: str, found: Iterable[str]) -> str:
@@ -273,7 +317,19 @@ def read_baselines(out: Path) -> Baselines | None:
     return parse(Baselines, path.read_bytes(), str(path)) if path.exists() else None
 
 
-def write_record(path: Path, record: Result | Baselines) -> None:
+def read_warnings(out: Path) -> tuple[DataWarning, ...]:
+    """Read `warnings.json`, if it exists."""
+    path = out / WARNINGS
+    return parse(Warnings, path.read_bytes(), str(path)).warnings if path.exists() else ()
+
+
+def read_configuration(out: Path) -> Configuration | None:
+    """Read `configuration.json`; only automatic runs have one."""
+    path = out / CONFIGURATION
+    return parse(Configuration, path.read_bytes(), str(path)) if path.exists() else None
+
+
+def write_record(path: Path, record: Record) -> None:
     """Write a record atomically."""
     write_file(path, record.model_dump_json(by_alias=True, indent=2) + "\n")
 

@@ -15,7 +15,7 @@ from typing import Literal
 
 from fedward_cli.local.folder import Attempt, Folder
 from fedward_cli.local.monai_bundle import bundle_files
-from fedward_cli.local.observe import History, means
+from fedward_cli.local.observe import History
 from fedward_cli.results import (
     METRICS,
     RESULT,
@@ -24,10 +24,12 @@ from fedward_cli.results import (
     Network,
     Problem,
     Result,
+    Segmentation,
     SiteResult,
     mean_over_sites,
     write_record,
 )
+from fedward_imaging.datasets.layouts import region_names
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -35,6 +37,7 @@ from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
+NOT_EVALUATED = "NotEvaluated"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,10 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     if ending.state == "Completed" and plan.evaluation.metric and plan.evaluation.metric not in status.metrics:
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
+    unscored = [site.name for site in sites if not site.metrics]
+    if ending.state == "Completed" and 0 < len(unscored) < len(sites):
+        detail = f"the means leave out {', '.join(unscored)}, where the delivered model was not evaluated"
+        unmeasured.append(Problem(reason=NOT_EVALUATED, detail=detail))
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -74,6 +81,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             filters=tuple(each.name for each in plan.privacy.filters),
             patient_privacy=_patient_privacy(plan),
         ),
+        segmentation=_segmentation(plan),
         seed=plan.seed,
         attempt=attempt.number,
         software=f"fedward {version('fedward')}",
@@ -95,6 +103,13 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     )
 
 
+def _segmentation(plan: Plan) -> Segmentation | None:
+    if not plan.model.is_built_in:
+        return None
+    dimensions: Literal[2, 3] = 2 if len(plan.training.patch) == 2 else 3
+    return Segmentation(regions=region_names(plan.data), is_brats=plan.data.regions is None, dimensions=dimensions)
+
+
 def _patient_privacy(plan: Plan) -> str:
     settings = plan.training.differential_privacy
     if settings is None or plan.model.network is None:
@@ -110,7 +125,6 @@ def _site(name: str, history: History, model_round: int) -> SiteResult:
     # A site disconnects after the end; it has finished if it took part in the last round.
     last = max(history.closed, default=0)
     has_finished = history.status.state == "Completed" and any(record.round == last for record in records)
-    # Of the delivered model, or else of the last one that the site evaluated.
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
     return SiteResult(
         name=name,
@@ -119,7 +133,7 @@ def _site(name: str, history: History, model_round: int) -> SiteResult:
         validation_cases=status.validation_cases,
         skipped_cases=status.skipped_cases,
         rounds=sum(name in closed.sites for closed in history.closed.values()),
-        metrics=measured[-1] if measured else means(status.metrics),
+        metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),
         nbytes_down=sum(record.nbytes_down for record in records),
         refusals=status.refusals,
