@@ -1,0 +1,145 @@
+"""Choose what is segmented: regions, their values in a label map, activation and loss."""
+
+from __future__ import annotations
+
+import itertools
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedward_protocol.configuration.draft import ConfigurationError, Draft, show_names
+from fedward_protocol.configuration.pool import Pool
+from fedward_protocol.labels import label_name
+from fedward_protocol.plan import MOST_METRICS
+from fedward_protocol.statistics import LabelStatistics, Statistics
+
+_LONGEST_NAME = 32
+_BRATS_LABELS = {"wt": ("whole tumour", "oedema"), "tc": ("tumour core", "core"), "et": ("enhancing",)}
+"""Names of the label that stays visible of each region when the next one is painted over it."""
+_WITHOUT_DECOMPOSITION = str.maketrans({"ß": "ss", "æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ı": "i"})
+
+Regions = Mapping[str, Sequence[str]]
+
+
+def choose_regions(draft: Draft, pool: Pool) -> int:
+    """Choose the regions and what follows from them, and return the number of the network's outputs."""
+    regions: Regions | None = draft.get("data.regions")
+    if regions is None and any(site.format.startswith("brats") for site in pool.sites.values()):
+        values = _brats_values(pool)
+        share_labels = True
+    else:
+        regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
+        _check_labels(regions, pool)
+        members = {region: _find(names, pool.largest_site) for region, names in regions.items()}
+        values = _label_values(members, pool.largest_site)
+        uses = Counter(label.name for labels in members.values() for label in labels)
+        share_labels = max(uses.values()) > 1
+
+    painted: list[dict[str, Any]] = [{"region": region, "value": value} for region, value in values.items()]
+    painted = draft.choose("data.labelValues", painted, f"as in the label maps of {next(iter(pool.sites))}")
+    if unknown := [each["region"] for each in painted if each["region"] not in values]:
+        raise ConfigurationError(f"data.labelValues names {show_names(unknown)}; the regions are {show_names(values)}")
+
+    labels_overlap = len(values) > 1 and any(site.overlapping for site in pool.sites.values())
+    if share_labels or labels_overlap:
+        activation = draft.choose("training.activation", "sigmoid", "a voxel can lie in several regions")
+    else:
+        activation = draft.choose("training.activation", "softmax", "the regions exclude each other")
+    if share_labels and activation == "softmax":
+        raise ConfigurationError("the regions overlap, which softmax cannot predict; remove training.activation")
+    draft.choose("training.loss", "DiceCE", "Dice weighs small regions, and cross-entropy keeps training stable")
+
+    metrics = 2 * len(values) + 3
+    if metrics > MOST_METRICS:
+        draft.choose("evaluation.maxMetrics", metrics, f"Dice and HD95 of {len(values)} regions, and their summaries")
+    return len(values) + 1 if activation == "softmax" else len(values)
+
+
+def _find(names: Sequence[str], site: Statistics) -> list[LabelStatistics]:
+    wanted = set(map(label_name, names))
+    return [label for label in site.labels if label_name(label.name) in wanted]
+
+
+def _declared(pool: Pool) -> Regions:
+    """Return a region for each label, in the spelling of the largest site."""
+    drawn = {label.name for site in pool.sites.values() for label in site.labels if label.drawn}
+    drawn.discard("ignore")
+    if not drawn:
+        raise ConfigurationError('no site has drawn a label; list them under "labels" in dataset.json')
+    _check_labels({"all": sorted(drawn)}, pool)
+    synonyms: dict[str, list[LabelStatistics]] = {}
+    for label in _find(sorted(drawn), pool.largest_site):
+        synonyms.setdefault(label_name(label.name), []).append(label)
+    names = _region_names([labels[0] for labels in synonyms.values()])
+    return {name: [label.name for label in labels] for name, labels in zip(names, synonyms.values(), strict=True)}
+
+
+def _check_labels(regions: Regions, pool: Pool) -> None:
+    wanted = {name: label_name(name) for names in regions.values() for name in names}
+    for site, statistics in pool.sites.items():
+        declared = [label.name for label in statistics.labels]
+        known = set(map(label_name, declared))
+        if missing := [name for name, spelling in wanted.items() if spelling not in known]:
+            raise ConfigurationError(
+                f"{site} has no label {show_names(missing)}, only {show_names(declared)}; name the labels alike in "
+                "each dataset.json, declare there those that a site has not drawn, or set data.regions to labels that "
+                "all sites have"
+            )
+
+
+def _region_names(labels: Sequence[LabelStatistics]) -> list[str]:
+    """Return valid names that differ in more than case; the label's value tells apart those that would not."""
+    stems = [_ascii_name(label) for label in labels]
+    counts = Counter(stem.lower() for stem in ["background", *stems])
+    taken = set(counts)
+    names = []
+    for stem, label in zip(stems, labels, strict=True):
+        name = stem
+        if counts[stem.lower()] > 1:
+            suffixes = (f"_{number}" for number in itertools.count(label.value))
+            candidates = (stem[: _LONGEST_NAME - len(suffix)] + suffix for suffix in suffixes)
+            name = next(each for each in candidates if each.lower() not in taken)
+            taken.add(name.lower())
+        names.append(name)
+    return names
+
+
+def _ascii_name(label: LabelStatistics) -> str:
+    letters = unicodedata.normalize("NFKD", label.name.translate(_WITHOUT_DECOMPOSITION))
+    unaccented = "".join(letter for letter in letters if not unicodedata.combining(letter))
+    name = re.sub(r"[^A-Za-z0-9_.-]+", "_", unaccented).strip("_.-")
+    if not name[:1].isalpha():
+        name = f"label_{name or label.value}"
+    return name[:_LONGEST_NAME]
+
+
+def _label_values(members: Mapping[str, Sequence[LabelStatistics]], site: Statistics) -> dict[str, int]:
+    """Return a value for each region in painting order: that of a label which no later region covers."""
+    position = {label.name: index for index, label in enumerate(site.labels)}
+
+    def depth(region: str) -> tuple[int, int, str]:
+        first = min(position[label.name] for label in members[region])
+        return -len(members[region]), first, region
+
+    declared = {label.value for label in site.labels}
+    spare = (value for value in itertools.count(1) if value not in declared)
+    covered: set[int] = set()
+    values = {}
+    for region in sorted(members, key=depth, reverse=True):
+        visible = {label.value for label in members[region]} - covered
+        values[region] = min(visible) if visible else next(spare)
+        covered |= visible
+    return dict(reversed(values.items()))
+
+
+def _brats_values(pool: Pool) -> dict[str, int]:
+    for name, site in pool.sites.items():
+        if not all(_find(labels, site) for labels in _BRATS_LABELS.values()):
+            declared = show_names(label.name for label in site.labels)
+            raise ConfigurationError(
+                f"the job has BraTS data, but the labels of {name} are {declared}; leave that site out, or set "
+                "data.regions to labels that all sites have"
+            )
+    return {region: _find(labels, pool.largest_site)[0].value for region, labels in _BRATS_LABELS.items()}
