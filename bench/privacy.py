@@ -16,7 +16,8 @@ from torch.nn.utils import parameters_to_vector, vector_to_parameters
 from bench import Row
 from fedward_cli.phantom import SITES, grow_tumour, scan, warp_atlas
 from fedward_imaging.evaluation.scores import dice
-from fedward_node.trainer.programs import segmentation
+from fedward_imaging.segmentation import losses
+from fedward_imaging.segmentation.training import shuffled_batches
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, Plan, Rounds, Training
 
@@ -56,10 +57,10 @@ def train_and_score(sites: Sites, epsilon: float | None, seed: int, tests: Sites
     # With DP fewer, larger steps, because a step's noise does not depend on its number of patients.
     batch_size, steps, rate = (32, 8, 0.03) if epsilon else (4, 50, 0.01)
     privacy = DifferentialPrivacy(target_epsilon=epsilon, max_grad_norm=0.1) if epsilon else None
-    training = Training(batch_size=batch_size, local_steps=steps, differential_privacy=privacy)
+    training = Training(batch_size=batch_size, local_steps=steps, loss="DiceCE", differential_privacy=privacy)
     plan = Plan.model_construct(training=training, rounds=Rounds(count=ROUNDS, quorum=1, deadline_s=60, grace_s=0))
     private = DpSgd(plan, len(sites[0])) if epsilon else None
-    batches = [private.batches() if private else segmentation._batches(len(site), batch_size, seed) for site in sites]
+    batches = [private.batches() if private else shuffled_batches(len(site), batch_size, seed) for site in sites]
     torch.manual_seed(seed)
     network = UNet(spatial_dims=3, in_channels=4, out_channels=1, channels=[8, 16, 16], strides=[1, 2])
     parameters = list(network.parameters())
@@ -68,7 +69,7 @@ def train_and_score(sites: Sites, epsilon: float | None, seed: int, tests: Sites
     def compute_loss(site: Sequence[Patient], batch: Sequence[tuple[int, int]]) -> torch.Tensor:
         axes = [axis for axis in (2, 3, 4) if batch[0][1] >> axis & 1]
         images, masks = (torch.stack([site[patient][part] for patient, _ in batch]).flip(axes) for part in (0, 1))
-        return segmentation._loss("DiceCE")(network(images), masks)
+        return losses.compute_loss(network(images), masks, training)
 
     for number in range(1, ROUNDS + 1):
         updates = []

@@ -3,33 +3,44 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import secrets
+import zlib
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
+import numpy as np
 import torch
-from monai import transforms
-from monai.data import MetaTensor
-from monai.transforms.utils import map_classes_to_indices
+from numpy.typing import NDArray
 
-from fedward_imaging.datasets.dataset import Scan, Split, load, patients_of, read_labels, read_scan, region_codes
-from fedward_imaging.datasets.layouts import Case, Folder, wanted_channels
-from fedward_imaging.segmentation.preprocessing import preprocessing
+from fedward_imaging.datasets.dataset import Scan, Split, load, read_case, region_codes, undrawn_regions
+from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
+from fedward_imaging.segmentation.cache import Arrays, Cache
+from fedward_imaging.segmentation.preparation import prepare
+from fedward_imaging.segmentation.specification import is_softmax
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
 
+INSIDE = 1
+UNKNOWN = 2
+"""In `parts`: the voxels are marked to be ignored, or the site has not drawn the region."""
 _CROP_CENTRES = 10_000
-"""Voxels of each label, evenly spaced, among which the centres of crops are drawn."""
-Item: TypeAlias = Callable[[], dict[str, Any]]
-"""Returns a prepared case, from memory or from its files.
+"""Voxels of each part, evenly spaced, among which the centres of crops are drawn."""
 
-image: float32 (channels, X, Y, Z); label: uint8 (1, X, Y, Z), the parts of `region_codes`; parts: uint8 (parts,
-regions); indices: voxels of each part; spacing: millimetres between voxels.
+Item: TypeAlias = Callable[[], dict[str, Any]]
+"""Returns a prepared case, from the cache or from its files.
+
+image: float32 (channels, X, Y, Z); label: (1, X, Y, Z), the parts of `region_codes`; parts: uint8 (parts, regions), 0,
+`INSIDE` or `UNKNOWN`; indices: voxels of each part; spacing: millimetres between voxels; origin: the scan's own grid;
+truth: for `original_parts`.
 """
 
+_log = logging.getLogger(__name__)
 
-def load_cases(folders: Sequence[Path], plan: Plan, threads: int) -> Split[Item]:
+
+def load_cases(folders: Sequence[Path], plan: Plan, threads: int, cache_folder: Path | None = None) -> Split[Item]:
     """Check and prepare the cases of all folders; each folder is divided by itself.
 
     With differential privacy, a training item is a patient: it returns any of the patient's cases.
@@ -37,57 +48,115 @@ def load_cases(folders: Sequence[Path], plan: Plan, threads: int) -> Split[Item]
     Raises:
         RefusedError: a data set cannot be used.
     """
-    splits = [load(folder, plan.data, plan.seed, partial(_preparation, plan), threads) for folder in folders]
-    training = [split.training for split in splits]
-    if plan.training.differential_privacy:
-        training = [_by_patient(cases, plan.data.patient_pattern) for cases in training]
+    preparation = _Preparation(plan, Cache(cache_folder))
+    splits = [load(folder, plan.data, plan.seed, preparation.of_folder, threads) for folder in folders]
+    if preparation.overlap:
+        detail = f"the regions {' and '.join(preparation.overlap)} overlap; set training.activation to sigmoid"
+        raise RefusedError(Reason.LABEL_CONVENTION, detail)
+    if preparation.uncached:
+        _log.warning("the cache has no room for %d cases, which slows training; free disk space", preparation.uncached)
+    is_private = plan.training.differential_privacy is not None
     return Split(
-        [item for cases in training for _, item in cases],
-        [item for split in splits for _, item in split.validation],
+        [item for split in splits for item in (_by_patient(split) if is_private else split.training)],
+        [item for split in splits for item in split.validation],
         sum(split.skipped for split in splits),
     )
 
 
-def _by_patient(cases: Sequence[tuple[str, Item]], pattern: str | None) -> list[tuple[str, Item]]:
+def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
+    """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`."""
+    codes, parts = region_codes(scan.legend, plan.data)
+    parts = np.where(undrawn_regions(folder, plan.data), UNKNOWN, parts).astype(np.uint8)
+    return codes.astype(np.uint8 if len(parts) <= 256 else np.int32)[scan.labels], parts
+
+
+def original_parts(case: dict[str, Any]) -> NDArray[Any]:
+    """Return a prepared case's parts (X, Y, Z) on the scan's own grid."""
+    values = np.frombuffer(zlib.decompress(case["truth"]), case["label"].numpy().dtype)
+    return values.reshape(case["origin"].shape)
+
+
+def _by_patient(split: Split[Item]) -> list[Item]:
     items: dict[str, list[Item]] = {}
-    for patient, (_, item) in zip(patients_of([name for name, _ in cases], pattern), cases, strict=True):
+    for patient, item in zip(split.patients, split.training, strict=True):
         items.setdefault(patient, []).append(item)
-    return [(patient, lambda own=own: secrets.choice(own)()) for patient, own in items.items()]  # type: ignore[misc]
+    return [partial(_any_of, own) for own in items.values()]
 
 
-def _preparation(plan: Plan, folder: Folder) -> Callable[[Case, Scan], tuple[str, Item]]:
-    """Return what prepares a folder's cases and keeps the job's share of them in memory.
+def _any_of(items: Sequence[Item]) -> dict[str, Any]:
+    return secrets.choice(items)()
 
-    CacheDataset would read every case a second time, because it cannot leave out those that prove to be damaged.
+
+class _Preparation:
+    """Prepares cases while they are checked. MONAI's data sets would read every case a second time.
+
+    Attributes:
+        overlap: two regions that share a voxel although the job uses softmax.
+        uncached: number of cases for which the cache had no room.
     """
-    codes, parts = region_codes(folder.labels, plan.data)
-    steps = preprocessing(plan, has_label=True)
-    transform = transforms.Compose([getattr(transforms, name)(**options) for name, options in steps])
-    cached = itertools.count()
 
-    def prepare(scan: Scan) -> dict[str, Any]:
-        label, affine = codes[scan.labels][None], torch.from_numpy(scan.affine)
-        data: dict[str, Any] = transform(
-            {
-                "image": MetaTensor(scan.image, affine=affine),
-                "label": MetaTensor(label, affine=affine),
-                # Labels outside the brain are rare and have to count in the metrics.
-                "foreground": scan.image.any(axis=0, keepdims=True) | (label > 0),
-            }
-        )
-        label = data["label"].as_tensor().to(torch.uint8)
-        return {
-            "image": data["image"].as_tensor().contiguous(),
-            "label": label.contiguous(),
-            "parts": torch.from_numpy(parts),
-            "indices": map_classes_to_indices(label, len(parts), max_samples_per_class=_CROP_CENTRES),
-            "spacing": data["image"].pixdim.tolist(),
+    def __init__(self, plan: Plan, cache: Cache) -> None:
+        self._plan = plan
+        self._cache = cache
+        self.overlap: list[str] = []
+        self.uncached = 0
+
+    def of_folder(self, folder: Folder) -> Callable[[Case, Scan], Item]:
+        """Return what prepares each case of a folder.
+
+        Raises:
+            RefusedError: LABEL_CONVENTION if the folder lacks the job's labels.
+        """
+        data = self._plan.data
+        region_codes(folder.labels, data)
+        if all(undrawn_regions(folder, data)):
+            detail = "the data set declares all regions of the job as undrawn; leave this site out of the job"
+            raise RefusedError(Reason.LABEL_CONVENTION, detail)
+        numbers = itertools.count()
+
+        def keep(case: Case, scan: Scan) -> Item:
+            arrays, geometry = self._prepare(scan, folder)
+            if next(numbers) < self._plan.training.cache_rate * len(folder.cases):
+                if read := self._cache.keep(arrays):
+                    return lambda: _item(read(), geometry)
+                self.uncached += 1
+            return lambda: _item(*self._prepare(read_case(folder, case, wanted_channels(data)), folder))
+
+        return keep
+
+    def _prepare(self, scan: Scan, folder: Folder) -> tuple[Arrays, dict[str, Any]]:
+        truth, parts = label_parts(scan, folder, self._plan)
+        prepared = prepare(scan.image, scan.affine, self._plan, truth)
+        assert prepared.label is not None
+        label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
+        centres = [_spread(np.flatnonzero(label == part)) for part in range(len(parts))]
+        counts = np.array([len(each) for each in centres])
+        if is_softmax(self._plan):
+            self._find_overlap(parts[counts > 0])
+        arrays = {
+            "image": prepared.image.numpy(),
+            "label": label,
+            "parts": parts,
+            "centres": np.concatenate(centres),
+            "counts": counts,
+            "truth": np.frombuffer(zlib.compress(truth.tobytes(), level=1), np.uint8),
         }
+        return arrays, {"spacing": prepared.spacing, "origin": prepared.origin}
 
-    def keep(case: Case, scan: Scan) -> tuple[str, Item]:
-        if next(cached) < plan.training.cache_rate * len(folder.cases):
-            item = prepare(scan)
-            return case.name, lambda: item
-        return case.name, lambda: prepare(read_scan(case, wanted_channels(plan.data), *read_labels(case)))
+    def _find_overlap(self, parts: NDArray[np.uint8]) -> None:
+        for part in parts:
+            names = list(itertools.compress(region_names(self._plan.data), part == INSIDE))
+            if len(names) > 1:
+                self.overlap = names[:2]
 
-    return keep
+
+def _spread(indices: NDArray[np.intp]) -> NDArray[np.intp]:
+    if len(indices) <= _CROP_CENTRES:
+        return indices
+    return indices[np.linspace(0, len(indices) - 1, _CROP_CENTRES).round().astype(np.intp)]
+
+
+def _item(arrays: Arrays, geometry: dict[str, Any]) -> dict[str, Any]:
+    tensors = {name: torch.from_numpy(arrays[name]) for name in ("image", "label", "parts")}
+    indices = torch.split(torch.from_numpy(arrays["centres"]), arrays["counts"].tolist())
+    return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"]}

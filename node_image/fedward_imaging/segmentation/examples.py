@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.datasets.dataset import load, read_case
+from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
 from fedward_imaging.device import prepare_device
-from fedward_imaging.evaluation.scores import dice
-from fedward_imaging.segmentation.cases import load_cases
-from fedward_imaging.segmentation.networks import build_network
-from fedward_imaging.segmentation.validation import compare
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
+from fedward_imaging.segmentation.inference import segment
+from fedward_imaging.segmentation.networks import load_network
+from fedward_imaging.segmentation.validation import score_segmentation
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
-from fedward_protocol.tensors import read_tensors
 
 
 def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 3) -> None:
@@ -28,31 +29,41 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
     image_i: (X, Y), the first channel, 0 to 1.
     truth_i, prediction_i: boolean (regions, X, Y).
     spacing_i: millimetres along X and Y.
-    dice_i: of the whole case, mean over regions.
+    dice_i: of the whole case, mean over regions; NaN if it has none.
 
     Raises:
         RefusedError: the data set cannot be used.
     """
     device, threads = prepare_device()
-    cases = load_cases([data], plan, threads).validation[:count]
-    network = build_network(plan)
-    weights = {name: torch.from_numpy(values) for name, values in read_tensors(model).items()}
-    network.load_state_dict(weights, strict=False)  # without the counters of batch normalisation
-    network.to(device)
+    split = load(data, plan.data, plan.seed, lambda folder: lambda case, _: (folder, case), threads)
+    cases = split.validation[:count]
+    network = load_network(plan, model).to(device)
     arrays: dict[str, NDArray[np.generic]] = {
         "labels": np.array([f"case {number}" for number in range(1, len(cases) + 1)]),
         "regions": np.array(region_names(plan.data)),
     }
-    for index, item in enumerate(cases):
-        case = item()
-        truth, prediction = compare(network, case, plan)
-        level = int(truth.sum(axis=(0, 1, 2)).argmax())
-        arrays[f"image_{index}"] = _to_unit(case["image"][0, :, :, level].numpy())
-        arrays[f"truth_{index}"], arrays[f"prediction_{index}"] = truth[..., level], prediction[..., level]
-        arrays[f"spacing_{index}"] = np.array(case["spacing"][:2])
-        arrays[f"dice_{index}"] = np.array(np.mean([dice(*masks) for masks in zip(truth, prediction, strict=True)]))
+    for index, (folder, case) in enumerate(cases):
+        arrays |= {f"{name}_{index}": values for name, values in _example(network, folder, case, plan).items()}
     with replacing(out) as file:
         np.savez_compressed(file, **arrays)  # type: ignore[arg-type]
+
+
+def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
+    scan = read_case(folder, case, wanted_channels(plan.data))
+    truth, parts = label_parts(scan, folder, plan)
+    found = segment(network, scan.image, scan.affine, plan)
+    spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
+    depths = (parts == INSIDE).sum(axis=1, dtype=np.uint16)
+    level = int(depths[truth].sum(axis=(0, 1)).argmax())
+    regions = parts.T[:, truth[..., level]]
+    prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
+    return {
+        "image": _to_unit(scan.image[0, :, :, level]),
+        "truth": regions == INSIDE,
+        "prediction": prediction & (regions != UNKNOWN),
+        "spacing": spacing[:2],
+        "dice": np.array(score_segmentation(found, truth, parts, spacing.tolist(), plan).get("dice", np.nan)),
+    }
 
 
 def _to_unit(values: NDArray[np.float32]) -> NDArray[np.float32]:

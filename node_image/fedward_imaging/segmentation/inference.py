@@ -1,25 +1,178 @@
-"""Apply a network to a scan."""
+"""Apply a network to a scan. Evaluation during training and `fedward predict` both end here.
+
+The windows and their weights are those of MONAI's SlidingWindowInferer. That class holds all logits at once, which is
+37 GB for 117 labels on 512 × 512 × 300 voxels. Here a large scan is decided tile by tile, with the same result.
+"""
 
 from __future__ import annotations
 
+import itertools
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any
 
+import numpy as np
 import torch
-from monai.inferers import SlidingWindowInferer
+from monai.data.utils import compute_importance_map
+from numpy.typing import NDArray
 
+from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.device import half_precision
+from fedward_imaging.segmentation.networks import forward
+from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
+from fedward_imaging.segmentation.resampling import resample, source_box
+from fedward_imaging.segmentation.specification import is_softmax, output_names, volume_patch
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
 
-_STITCHED_ON_GPU = 2**29
-"""Logits; larger predictions are put together in main memory."""
+MOST_LOGITS = 3 * 2**28
+"""Held at once: 3 GiB. Windows that reach into several tiles are computed for each."""
+_STITCHED_ON_GPU = 2**28
+"""Logits; larger tiles are put together in main memory."""
+_BLOCK_VOXELS = 64**3
+"""Resampled and decided at once."""
+_BATCH_VOXELS = 2**19
+"""Small windows pass the network together, up to so many voxels."""
 
 
-def predict(network: torch.nn.Module, image: torch.Tensor, plan: Plan) -> Any:
-    """Return where each region's probability is above one half (regions, X, Y, Z), for an image (channels, X, Y, Z)."""
+@dataclass(frozen=True, slots=True)
+class Segmentation:
+    """Predicted regions on a scan's own grid.
+
+    Attributes:
+        values: if `is_exclusive`, (1, X, Y, Z) with 0 for the background and 1 for the first region; otherwise
+            (bytes, X, Y, Z) with one bit for each region.
+        is_exclusive: whether a voxel lies in one region at most.
+    """
+
+    values: NDArray[Any]
+    is_exclusive: bool
+
+    def mask(self, region: int) -> NDArray[np.bool_]:
+        """Return the voxels (X, Y, Z) of a region, by its index in `region_names`."""
+        if self.is_exclusive:
+            return np.asarray(self.values[0] == region + 1)
+        byte, bit = divmod(region, 8)
+        return np.asarray(self.values[byte] & (1 << bit) != 0)
+
+    def label_map(self, values: Iterable[tuple[int, int]]) -> NDArray[np.uint16]:
+        """Paint pairs of a region's index and its value into one label map; a later one covers an earlier one."""
+        labels = np.zeros(self.values.shape[1:], np.uint16)
+        for region, value in values:
+            labels[self.mask(region)] = value
+        return labels
+
+
+def segment(
+    network: torch.nn.Module, image: NDArray[np.float32], affine: NDArray[np.float64], plan: Plan
+) -> Segmentation:
+    """Segment an image (channels, X, Y, Z) on RAS axes.
+
+    Raises:
+        RefusedError: the scan has other dimensions than the network, or the network's output is not finite.
+    """
+    prepared = prepare(image, affine, plan)
+    return segment_prepared(network, prepared.image, prepared.origin, plan)
+
+
+@torch.inference_mode()
+def segment_prepared(
+    network: torch.nn.Module, image: torch.Tensor, origin: Origin, plan: Plan, most_logits: int = MOST_LOGITS
+) -> Segmentation:
+    """Segment a prepared image (channels, X, Y, Z), on the grid that it comes from."""
     network.eval()
+    outputs = len(output_names(plan))
+    if is_softmax(plan):
+        result = Segmentation(np.zeros((1, *origin.shape), np.min_scalar_type(outputs)), is_exclusive=True)
+    else:
+        result = Segmentation(np.zeros((math.ceil(outputs / 8), *origin.shape), np.uint8), is_exclusive=False)
+
+    def source(box: Box) -> Box:
+        return source_box(box, origin.to_prepared, image.shape[1:])
+
+    for tile in halved_until(origin.box, lambda box: outputs * math.prod(shape_of(source(box))) <= most_logits):
+        logits = _stitch(network, image, source(tile), plan)
+        for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= _BLOCK_VOXELS):
+            _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
+        del logits  # before the next tile's are allocated
+    return result
+
+
+def predict(network: torch.nn.Module, image: torch.Tensor, plan: Plan) -> NDArray[np.bool_]:
+    """Return the regions (regions, X, Y, Z) of a prepared image (channels, X, Y, Z), on its own grid."""
+    shape = tuple(image.shape[1:])
+    found = segment_prepared(network, image, Origin(shape, (1.0, 1.0, 1.0), whole(shape), np.eye(4)), plan)
+    return np.stack([found.mask(region) for region in range(len(region_names(plan.data)))])
+
+
+def _windows(shape: Sequence[int], patch: Sequence[int]) -> Iterable[Box]:
+    """Return the sliding windows; along an axis that is shorter than the patch, one that is centred on it."""
+    sides = []
+    for length, size in zip(shape, patch, strict=True):
+        if length <= size:
+            starts = [-((size - length) // 2)]
+        else:
+            starts = [*range(0, length - size, max(1, int(size * (1 - OVERLAP)))), length - size]
+        sides.append([slice(start, start + size) for start in starts])
+    return itertools.product(*sides)
+
+
+def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan) -> torch.Tensor:
+    """Return the logits (outputs, X, Y, Z) of a tile: the weighted mean of all windows that reach into it."""
+    patch = volume_patch(plan)
+    shape = (len(output_names(plan)), *shape_of(tile))
+    device = next(network.parameters()).device if math.prod(shape) <= _STITCHED_ON_GPU else torch.device("cpu")
+    weight = compute_importance_map(patch, mode="gaussian", device=device)
+    logits = torch.zeros(shape, device=device)
+    total = torch.zeros(shape[1:], device=device)
+    windows = [(each, common) for each in _windows(image.shape[1:], patch) if (common := intersection(each, tile))]
+    size = max(1, _BATCH_VOXELS // math.prod(patch))
+    for start in range(0, len(windows), size):
+        batch = windows[start : start + size]
+        found = _logits(network, torch.stack([_cut(image, window) for window, _ in batch]), plan)
+        for index, (window, common) in enumerate(batch):
+            in_window = relative(common, window)
+            in_tile = relative(common, tile)
+            logits[:, *in_tile].addcmul_(found[index, :, *in_window].to(device), weight[in_window])
+            total[in_tile] += weight[in_window]
+        del found  # before the next batch's are allocated
+    return logits.div_(total)
+
+
+def _cut(image: torch.Tensor, window: Box) -> torch.Tensor:
+    """Return a window of an image, with zeros beyond its edges."""
+    inside = intersection(window, whole(image.shape[1:]))
+    assert inside is not None
+    values = image.new_zeros((len(image), *shape_of(window)))
+    values[:, *relative(inside, window)] = image[:, *inside]
+    return values
+
+
+def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:
     device = next(network.parameters()).device
-    on_gpu = _STITCHED_ON_GPU // len(region_names(plan.data))
-    infer = SlidingWindowInferer(plan.training.patch, overlap=OVERLAP, mode="gaussian", cpu_thresh=on_gpu)
-    with torch.inference_mode(), torch.autocast(device.type, enabled=plan.training.amp and device.type == "cuda"):
-        return (infer(image[None].to(device), network)[0] > 0).cpu().numpy()
+    half = half_precision(device) if plan.training.amp else None
+    with torch.autocast(device.type, half, enabled=half is not None):
+        return forward(network, images.to(device), plan)
+
+
+def _decide(logits: torch.Tensor, source: Box, block: Box, origin: Origin, result: Segmentation) -> None:
+    """Resample the probabilities of `source` to a block of the scan, and write the block's regions into the result."""
+    if not logits.sum().isfinite():  # such voxels would count as background
+        detail = "the network's output is not finite; lower training.optimizer.lr, or set training.amp to false"
+        raise RefusedError(Reason.TRAINING_FAILED, detail)
+    probabilities = logits.softmax(dim=0) if result.is_exclusive else logits.sigmoid()
+    # Interpolation raises no maximum, and the likeliest of n classes has 1 / n or more: most need no resampling.
+    least = 0.99 / len(logits) if result.is_exclusive else 0.5
+    candidates = (probabilities.amax(dim=(1, 2, 3)) > least).nonzero()[:, 0]
+    if not len(candidates):
+        return
+    resampled = resample(probabilities[candidates], source, block, origin.to_prepared)
+    if result.is_exclusive:
+        result.values[0][block] = candidates[resampled.max(dim=0).indices].cpu().numpy()
+        return
+    for region, is_inside in zip(candidates.tolist(), (resampled > 0.5).cpu().numpy(), strict=True):
+        byte, bit = divmod(region, 8)
+        result.values[byte][block] |= is_inside.astype(np.uint8) << bit

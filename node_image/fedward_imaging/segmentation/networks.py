@@ -5,15 +5,16 @@ from __future__ import annotations
 import difflib
 import inspect
 from collections.abc import Sequence
-from typing import Any
+from pathlib import Path
 
 import torch
 from monai.networks import nets
 
-from fedward_imaging.datasets.layouts import region_names, wanted_channels
-from fedward_node.trainer.programs.dp_sgd import check_layers
+from fedward_imaging.segmentation.layers import check_layers
+from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import read_tensors
 
 # Those that take an image (batch, channels, X, Y, Z) and return a map of logits of the same size for each region.
 NETWORKS = (
@@ -47,13 +48,7 @@ def build_network(plan: Plan) -> torch.nn.Module:
     if unknown := [name for name in network.args if name not in known]:
         detail = f"model.network.args of {network.name} has {unknown[0]!r}{_nearest(unknown[0], list(known))}"
         raise RefusedError(Reason.NETWORK_INVALID, detail)
-    implied: dict[str, Any] = {
-        "spatial_dims": 3,
-        "in_channels": len(wanted_channels(plan.data)),
-        "out_channels": len(region_names(plan.data)),
-        "img_size": plan.training.patch,
-    }
-    arguments = {name: value for name, value in implied.items() if name in known} | network.args
+    arguments = network_arguments(plan)
     try:
         built: torch.nn.Module = architecture(**arguments)
     except Exception as error:
@@ -63,12 +58,37 @@ def build_network(plan: Plan) -> torch.nn.Module:
     return built
 
 
+def load_network(plan: Plan, model: Path) -> torch.nn.Module:
+    """Build the job's network with the weights of a safetensors file, on the CPU.
+
+    Raises:
+        RefusedError: NETWORK_INVALID if the weights are not those of this network.
+    """
+    network = build_network(plan)
+    weights = {name: torch.from_numpy(values) for name, values in read_tensors(model).items()}
+    own = {name: each for name, each in network.state_dict().items() if each.is_floating_point()}
+    for name in sorted(own.keys() | weights.keys()):
+        if name not in own or name not in weights or own[name].shape != weights[name].shape:
+            detail = f"the weights do not fit the plan's network at {name}; use model and plan of the same job"
+            raise RefusedError(Reason.NETWORK_INVALID, detail)
+    network.load_state_dict(weights, strict=False)  # without integer buffers, such as counters
+    return network.eval()
+
+
+def forward(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:
+    """Return the logits (batch, outputs, X, Y, Z) of images (batch, channels, X, Y, Z); for a 2D network Z is 1."""
+    is_flat = len(plan.training.patch) == 2
+    logits: torch.Tensor = network(images[..., 0])[..., None] if is_flat else network(images)
+    return logits
+
+
 def check_network(plan: Plan) -> None:
     """Check that the network can be trained on `training.patch`, without computing anything.
 
     Raises:
         RefusedError: NETWORK_INVALID, with sizes that the network can take.
     """
+    check_settings(plan)
     problem = _try_patch(plan, plan.training.patch)
     if problem is None:
         return
@@ -85,7 +105,7 @@ def _try_patch(plan: Plan, patch: Sequence[int]) -> str | None:
     """Return what is wrong with a patch size; None if it works."""
     training = plan.training.model_copy(update={"patch": tuple(patch)})
     network = build_network(plan.model_copy(update={"training": training})).to("meta")
-    wanted = (training.batch_size, len(region_names(plan.data)), *patch)
+    wanted = (training.batch_size, len(output_names(plan)), *patch)
     try:
         output = network(torch.empty(training.batch_size, len(plan.data.modalities), *patch, device="meta"))
     except NotImplementedError:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, TypeAlias
 
 from fedward_imaging.datasets.layouts import wanted_channels
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Normalization, Plan
 
 OVERLAP = 0.5
 """Of neighbouring windows in prediction; they are blended with Gaussian weights."""
 
+Step: TypeAlias = tuple[str, dict[str, Any]]
 
-def preprocessing(plan: Plan, *, has_label: bool = False) -> list[tuple[str, dict[str, Any]]]:
+
+def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
     """Return MONAI's transforms, by name with their arguments, of an image (channels, X, Y, Z) on RAS axes.
-
-    CT is clipped to ±1000 HU and divided by 500, with air at 0, so that every hospital gets the same values without
-    exchanging statistics. Other channels get mean 0 and standard deviation 1 over their non-zero voxels.
 
     Args:
         plan: the job.
@@ -23,23 +22,48 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[tuple[str, dic
     """
     keys = ["image", "label"] if has_label else ["image"]
     crop = {"source_key": "foreground"} if has_label else {"source_key": "image", "select_fn": "$lambda x: x != 0"}
-    steps: list[tuple[str, dict[str, Any]]] = [("CropForegroundd", {"keys": keys, "allow_smaller": False} | crop)]
-    channels = {f"image_{channel}": channel == "ct" for channel in wanted_channels(plan.data)}
-    is_mixed = len(set(channels.values())) == 2
-    if is_mixed:
-        steps.append(("SplitDimd", {"keys": "image", "output_postfixes": list(wanted_channels(plan.data))}))
-    if any(channels.values()):
-        scale = {"a_min": -1000, "a_max": 1000, "b_min": 0, "b_max": 4, "clip": True}
-        ct = [key for key, is_ct in channels.items() if is_ct]
-        steps.append(("ScaleIntensityRanged", {"keys": ct if is_mixed else "image"} | scale))
-    if not all(channels.values()):
-        others = [key for key, is_ct in channels.items() if not is_ct]
-        normal = {"keys": others if is_mixed else "image", "nonzero": True, "channel_wise": True}
-        steps.append(("NormalizeIntensityd", normal))
-    if is_mixed:
-        steps.append(("ConcatItemsd", {"keys": list(channels), "name": "image"}))
-        steps.append(("DeleteItemsd", {"keys": list(channels)}))
+    steps: list[Step] = [("CropForegroundd", {"keys": keys, "allow_smaller": False} | crop)]
+    steps += _scale_channels(normalizations(plan))
     if plan.training.spacing:
+        spacing = [*plan.training.spacing, -1.0][:3]  # -1 leaves the one slice of a 2D image as it is
         modes = ["bilinear", "nearest"][: len(keys)]
-        steps.append(("Spacingd", {"keys": keys, "pixdim": list(plan.training.spacing), "mode": modes}))
+        steps.append(("Spacingd", {"keys": keys, "pixdim": spacing, "mode": modes}))
     return steps
+
+
+def normalizations(plan: Plan) -> tuple[Normalization, ...]:
+    """Return how each channel is scaled.
+
+    Without `training.normalization`, CT is clipped to ±1000 HU and divided by 500, with air at 0, so that every
+    hospital gets the same values without statistics. Other channels are standardised over their non-zero voxels.
+    """
+    if plan.training.normalization:
+        return plan.training.normalization
+    ct = Normalization(method="window", lower=-1000, upper=1000, mean=-1000, std=500)
+    return tuple(ct if channel == "ct" else Normalization(method="nonzero") for channel in wanted_channels(plan.data))
+
+
+def _scale_channels(channels: tuple[Normalization, ...]) -> list[Step]:
+    if len(set(channels)) == 1:
+        return [_scale("image", channels[0])]
+    numbers = [str(number) for number in range(len(channels))]
+    keys = [f"image_{number}" for number in numbers]
+    return [
+        ("SplitDimd", {"keys": "image", "output_postfixes": numbers}),
+        *map(_scale, keys, channels),
+        ("ConcatItemsd", {"keys": keys, "name": "image"}),
+        ("DeleteItemsd", {"keys": keys}),
+    ]
+
+
+def _scale(key: str, channel: Normalization) -> Step:
+    if channel.method != "window":
+        return "NormalizeIntensityd", {"keys": key, "nonzero": channel.method == "nonzero", "channel_wise": True}
+    return "ScaleIntensityRanged", {
+        "keys": key,
+        "a_min": channel.lower,
+        "a_max": channel.upper,
+        "b_min": (channel.lower - channel.mean) / channel.std,
+        "b_max": (channel.upper - channel.mean) / channel.std,
+        "clip": True,
+    }

@@ -6,27 +6,41 @@ import itertools
 import math
 import secrets
 import time
-from collections.abc import Callable, Iterator, Sequence
-from typing import Any
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Protocol
 
 import torch
-from monai.data import DataLoader, list_data_collate
-from monai.losses import DiceFocalLoss, DiceLoss
+from monai.data import DataLoader
 
 import fedward
+from fedward_imaging.device import half_precision
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.checkpoint import Checkpoint
-from fedward_imaging.segmentation.transforms import Examples
-from fedward_node.trainer.programs.dp_sgd import DpSgd
+from fedward_imaging.segmentation.losses import compute_loss
+from fedward_imaging.segmentation.networks import forward
+from fedward_imaging.segmentation.specification import volume_patch
+from fedward_imaging.segmentation.transforms import Crop, Crops, mirrored_axes
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
+_PREFETCHED_BYTES = 2**30
+"""Of crops that a DataLoader's workers hold in /dev/shm, which has 2 GiB in a trainer's pod by default."""
 
 
-def _batches(cases: int, size: int, seed: int) -> Iterator[list[tuple[int, int]]]:
-    """Yield batches of indices without end, each case once in an epoch."""
+class PrivateGradients(Protocol):
+    """What DP-SGD replaces in a step."""
+
+    def batches(self) -> Iterator[list[tuple[int, int]]]:
+        """Yield patients without end, each with a seed for its crop."""
+
+    def set_gradient(self, parameters: Sequence[torch.nn.Parameter], losses: Iterable[torch.Tensor]) -> None:
+        """Set `grad` from one loss for each patient."""
+
+
+def shuffled_batches(cases: int, size: int, seed: int) -> Iterator[list[tuple[int, int]]]:
+    """Yield batches of indices of `Crops` without end, each case once in an epoch."""
     for epoch in itertools.count():
         order = generator(seed, "order", epoch).permutation(cases).tolist()
         for start in range(0, cases, size):
@@ -39,7 +53,7 @@ def train(
     plan: Plan,
     task: fedward.Task,
     checkpoint: Checkpoint,
-    private: DpSgd | None = None,
+    private: PrivateGradients | None = None,
 ) -> None:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights to the bit.
 
@@ -49,80 +63,103 @@ def train(
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite.
     """
-    training, state = plan.training, checkpoint.state
-    device = next(network.parameters()).device
-    # Half precision pays on a GPU only; float16, used if bfloat16 is missing, needs its gradients scaled.
-    has_bfloat16 = device.type == "cuda" and torch.cuda.is_bf16_supported()
-    half = torch.bfloat16 if has_bfloat16 else torch.float16
-    has_amp = training.amp and device.type == "cuda" and (has_bfloat16 or private is None)
-    scaler = torch.amp.GradScaler(device.type, enabled=has_amp and half == torch.float16)
-    optimizer, loss_function = _optimizer(network, training, task.learning_rate), _loss(training.loss)
-    if "network" in state:
-        network.load_state_dict(state["network"])
-        optimizer.load_state_dict(state["optimizer"])
-        scaler.load_state_dict(state["scaler"])
-    epoch = math.ceil(len(cases) / training.batch_size)
-    done, total, loss_sum = state.get("steps", 0), task.steps or task.epochs * epoch, state.get("loss", 0.0)
-    batches = private.batches() if private else _batches(len(cases), training.batch_size, task.seed)
-    batches = itertools.islice(batches, done, total)
+    size = plan.training.batch_size
+    stepper = _Stepper(network, plan, task, private)
+    stepper.restore(checkpoint.state)
+    steps_per_epoch = math.ceil(len(cases) / size)
+    total = task.steps or task.epochs * steps_per_epoch
+    done = checkpoint.state.get("steps", 0)
+    loss_sum = checkpoint.state.get("loss", 0.0)
+    batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed)
     seed = secrets.randbits(63) if private else task.seed
-    collate = list if private else list_data_collate
-    workers = min(4, torch.get_num_threads()) if device.type == "cuda" else 0
 
-    def compute_loss(images: torch.Tensor, regions: torch.Tensor) -> torch.Tensor:
-        with torch.autocast(device.type, half, enabled=has_amp):
-            logits = network(images.to(device))
-        regions = regions.to(device)
-        ignored = regions > 1  # correct without a gradient, they do not change the loss
-        # The loss sums over a whole crop, which float16 cannot hold.
-        loss: torch.Tensor = loss_function(logits.float().masked_fill(ignored, -30), regions.masked_fill(ignored, 0))
-        loss = loss + task.proximal_term(network)
+    network.train()
+    saved_at = time.monotonic()
+    for count, crops in _load(cases, list(itertools.islice(batches, done, total)), plan, stepper.device):
+        if task.stopped:
+            return
+        if done % steps_per_epoch == 0:
+            torch.manual_seed(seed_of(seed, "network", done))
+        done += 1
+        loss = stepper.step(done, crops)
+        loss_sum += loss
+        task.progress(done / total, loss=loss, cases=size if private else count)  # a Poisson sample's size is secret
+        if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
+            checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
+            saved_at = time.monotonic()
+    checkpoint.state.update(steps=done, loss=loss_sum)
+
+
+def _load(
+    cases: Sequence[Item], batches: list[list[tuple[int, int]]], plan: Plan, device: torch.device
+) -> Iterator[tuple[int, Iterable[Crop]]]:
+    """Yield each batch's size and crops. They are loaded singly, so that a large batch does not fill /dev/shm."""
+    training = plan.training
+    dataset = Crops(cases, volume_patch(plan), mirrored_axes(plan), training.augmentation, training.foreground_fraction)
+    crop_bytes = 4 * (len(plan.data.modalities) + 1) * math.prod(training.patch)
+    room = _PREFETCHED_BYTES // crop_bytes
+    workers = min(4, torch.get_num_threads(), room) if device.type == "cuda" else 0
+    ahead = min(room // workers, max(2, training.batch_size)) if workers else None
+    indices = [index for batch in batches for index in batch]
+    loader = DataLoader(dataset, workers, sampler=indices, collate_fn=list, prefetch_factor=ahead)
+    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in loader)
+    for batch in batches:
+        yield len(batch), itertools.islice(crops, len(batch))
+
+
+class _Stepper:
+    """Takes optimiser steps, in mixed precision on a GPU."""
+
+    def __init__(
+        self, network: torch.nn.Module, plan: Plan, task: fedward.Task, private: PrivateGradients | None
+    ) -> None:
+        self._network = network
+        self._plan = plan
+        self._task = task
+        self._private = private
+        self.device = next(network.parameters()).device
+        self._half = half_precision(self.device) if plan.training.amp else None
+        if private and self._half == torch.float16:  # its gradients need scaling, which would defeat their clipping
+            self._half = None
+        self._scaler = torch.amp.GradScaler(self.device.type, enabled=self._half == torch.float16)
+        self._optimizer = _optimizer(network, plan.training, task.learning_rate)
+        self._stateful: dict[str, Any] = {"network": network, "optimizer": self._optimizer, "scaler": self._scaler}
+
+    def state(self) -> dict[str, Any]:
+        return {name: each.state_dict() for name, each in self._stateful.items()}
+
+    def restore(self, state: dict[str, Any]) -> None:
+        for name in self._stateful.keys() & state.keys():
+            self._stateful[name].load_state_dict(state[name])
+
+    def step(self, number: int, crops: Iterable[Crop]) -> float:
+        """Take the round's step of this number, from 1; return its loss, or NaN with differential privacy."""
+        warmup = self._plan.training.warmup_steps or 1
+        for group in self._optimizer.param_groups:
+            group["lr"] = self._task.learning_rate * min(1.0, number / warmup)
+        self._optimizer.zero_grad(set_to_none=True)
+        value = math.nan
+        if self._private:
+            self._private.set_gradient(list(self._network.parameters()), (self._loss([crop]) for crop in crops))
+        else:
+            loss = self._loss(list(crops))
+            value = float(loss.detach())
+            self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
+        self._scaler.step(self._optimizer)
+        self._scaler.update()
+        return value
+
+    def _loss(self, crops: Sequence[Crop]) -> torch.Tensor:
+        images = torch.stack([crop.image for crop in crops])
+        regions = torch.stack([crop.regions() for crop in crops])
+        with torch.autocast(self.device.type, self._half, enabled=self._half is not None):
+            logits = forward(self._network, images, self._plan)
+        loss: torch.Tensor = compute_loss(logits, regions, self._plan.training)
+        loss = loss + self._task.proximal_term(self._network)
         if not math.isfinite(value := float(loss.detach())):
             detail = f"the loss became {value}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         return loss
-
-    network.train()
-    saved = time.monotonic()
-    for batch in DataLoader(Examples(cases, training.patch), workers, batch_sampler=batches, collate_fn=collate):
-        if task.stopped:
-            return
-        if done % epoch == 0:
-            torch.manual_seed(seed_of(seed, "network", done))
-        optimizer.zero_grad(set_to_none=True)
-        value = math.nan
-        if private:
-            losses = (compute_loss(image[None], regions[None]) for image, regions in batch)
-            private.set_gradient(list(network.parameters()), losses)
-        else:
-            loss = compute_loss(*batch)
-            value = float(loss.detach())
-            scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
-        scaler.step(optimizer)
-        scaler.update()
-        done, loss_sum = done + 1, loss_sum + value
-        task.progress(done / total, loss=value, cases=training.batch_size if private else len(batch[0]))
-        if done % epoch == 0 and done < total and time.monotonic() - saved >= SAVE_EVERY_S:
-            checkpoint.save(
-                steps=done,
-                loss=loss_sum,
-                network=network.state_dict(),
-                optimizer=optimizer.state_dict(),
-                scaler=scaler.state_dict(),
-            )
-            saved = time.monotonic()
-    state.update(steps=done, loss=loss_sum)
-
-
-def _loss(name: str) -> Callable[[torch.Tensor, torch.Tensor], torch.Tensor]:
-    """Return a loss on logits and regions (batch, regions, X, Y, Z): Dice plus a voxelwise term."""
-    if name == "DiceFocal":
-        focal: Callable[..., torch.Tensor] = DiceFocalLoss(sigmoid=True, squared_pred=True, batch=True)
-        return focal
-    overlap = DiceLoss(sigmoid=True, squared_pred=True, batch=True)
-    # The cross-entropy of MONAI's DiceCELoss lets regions compete for a voxel, and ours overlap.
-    voxelwise = torch.nn.BCEWithLogitsLoss()
-    return lambda logits, regions: overlap(logits, regions) + voxelwise(logits, regions)
 
 
 def _optimizer(network: torch.nn.Module, training: Training, learning_rate: float) -> torch.optim.Optimizer:

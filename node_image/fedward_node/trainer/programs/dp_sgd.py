@@ -9,25 +9,12 @@ from collections.abc import Iterable, Iterator, Sequence
 import numpy as np
 import torch
 
+from fedward_imaging.segmentation.layers import check_layers as check_layers
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import Reason, RefusedError
 
 _LEAST_NOISE = 0.05
 """Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
-
-
-def check_layers(network: torch.nn.Module) -> None:
-    """Check that no layer mixes patients, or keeps statistics of them that would leave without noise.
-
-    Raises:
-        RefusedError: NETWORK_INVALID, with the layer's name.
-    """
-    for name, layer in network.named_modules():
-        if getattr(layer, "track_running_stats", False):
-            detail = f"training.differentialPrivacy does not work with {type(layer).__name__} ({name}), which stores "
-            detail += "means over patients; set instance or group normalisation in model.network.args, or use SegResNet"
-            raise RefusedError(Reason.NETWORK_INVALID, detail)
 
 
 class DpSgd:

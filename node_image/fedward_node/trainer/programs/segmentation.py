@@ -8,6 +8,7 @@ import math
 import torch
 
 import fedward
+from fedward_imaging.allocation import reuse_freed_memory
 from fedward_imaging.datasets.dataset import patients_of
 from fedward_imaging.device import prepare_device
 from fedward_imaging.lean_import import without_optional_packages
@@ -47,6 +48,7 @@ def main() -> None:
     job = fedward.job()
     plan = Plan.model_validate(job.plan)
     device, threads = prepare_device()
+    reuse_freed_memory()
     if not job.folders:
         patients_of([], plan.data.patient_pattern)  # refuses what is no regular expression
         check_network(plan)
@@ -54,7 +56,7 @@ def main() -> None:
     network = build_network(plan)
     if not job.folders:
         fedward.connect(network)
-    cases = load_cases(job.folders, plan, threads)
+    cases = load_cases(job.folders, plan, threads, job.state)
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )

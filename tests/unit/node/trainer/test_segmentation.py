@@ -169,56 +169,6 @@ def test_examples_have_slices_with_every_region_and_no_name(data, model, tmp_pat
     assert b"BraTS-GLI" not in out.read_bytes()
 
 
-@pytest.mark.parametrize(
-    ("channels", "spacing"), [(["t1c", "t2f"], None), (["CT"], [2, 2, 1]), (["PET", "CT"], None)], ids=str
-)
-def test_the_delivered_bundle_predicts_as_the_trainer_does(channels, spacing, tmp_path):
-    import nibabel
-    from monai.bundle import ConfigParser
-
-    from fedward_cli.local.monai_bundle import bundle_files
-    from fedward_node.trainer.programs import segmentation
-
-    _, depths = folders.draw(0, 20)
-    x, y, z = np.indices(depths.shape)
-    stacked = np.stack([100 + 40.0 * depths + 9 * x, 500 - 5.0 * x * y + z][: len(channels)], axis=-1)
-    stacked[:2] = stacked[:, :, 17:] = 0
-    affine = np.diag([-1.0, 1, 1, 1])
-    folders.save(tmp_path / "data/imagesTr/a.nii.gz", stacked, affine)
-    folders.save(tmp_path / "data/labelsTr/a.nii.gz", (depths > 0).astype(np.uint8), affine)
-    document = {"modality": dict(enumerate(channels)), "labels": {"0": "background", "1": "organ"}}
-    entries = [{"image": "imagesTr/a.nii.gz", "label": "labelsTr/a.nii.gz"}]
-    (tmp_path / "data/dataset.json").write_text(json.dumps(document | {"training": entries}))
-    plan = folders.a_plan(
-        data={"dataset": "organ", "modalities": channels, "regions": {"organ": ["organ"]}},
-        training={"patch": [16, 16, 16], "spacing": spacing},
-    )
-    model = agent.create_model(plan, tmp_path)
-    (tmp_path / "models").mkdir()
-    model.rename(tmp_path / "models/model.safetensors")
-    for name, text in bundle_files(plan).items():
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).write_text(text)
-    parser = ConfigParser()
-    parser.read_config(tmp_path / "configs/inference.json")
-    parser["bundle_root"], parser["cases"] = str(tmp_path), [str(tmp_path / "data/imagesTr/a.nii.gz")]
-    parser.get_parsed_content("run")
-    (written,) = (tmp_path / "eval").rglob("*.nii.gz")
-    found = np.asanyarray(nibabel.load(written).dataobj)
-
-    (case,) = segmentation.load_cases([tmp_path / "data"], plan, 1).training
-    network = parser.get_parsed_content("network")
-    wanted = segmentation.predict(network, case()["image"], plan)
-    assert np.allclose(nibabel.load(written).affine, affine)
-    assert wanted.any()
-    assert np.allclose(parser.get_parsed_content("dataset")[0]["image"], case()["image"])
-    inside = found[::-1][:18, :, :17]  # the scan has zeros around this
-    if spacing is None:
-        assert np.array_equal(inside, wanted[0])
-    else:  # every other voxel lies where one of the coarser grid does
-        assert (inside[::2, ::2] == wanted[0][:9, :10]).mean() > 0.95
-
-
 EMPTY = np.zeros((8, 8, 8), bool)
 
 

@@ -1,0 +1,97 @@
+"""Bring a scan onto the network's grid, and keep the way back."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import torch
+from monai import transforms
+from monai.data import MetaTensor
+from numpy.typing import NDArray
+
+from fedward_imaging.boxes import Box, bounding_box, whole
+from fedward_imaging.segmentation.preprocessing import preprocessing
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The grid that a prepared image comes from.
+
+    Attributes:
+        shape: voxels of the scan.
+        spacing: millimetres between them.
+        box: around the scan's non-zero voxels; the network receives nothing else.
+        to_prepared: voxel indices of the scan to those of the prepared image, 4 × 4.
+    """
+
+    shape: tuple[int, ...]
+    spacing: tuple[float, ...]
+    box: Box
+    to_prepared: NDArray[np.float64]
+
+
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """A scan as the network receives it.
+
+    Attributes:
+        image: float32 (channels, X, Y, Z).
+        label: (1, X, Y, Z), if one was given.
+        spacing: millimetres between voxels.
+        origin: the scan's own grid.
+    """
+
+    image: torch.Tensor
+    label: torch.Tensor | None
+    spacing: list[float]
+    origin: Origin
+
+
+def prepare(
+    image: NDArray[np.float32], affine: NDArray[np.float64], plan: Plan, label: NDArray[Any] | None = None
+) -> Prepared:
+    """Crop, normalise and resample an image (channels, X, Y, Z). The label map (X, Y, Z) has no effect on the image.
+
+    Raises:
+        RefusedError: CASE_UNREADABLE if the scan is a volume and the network 2D, or the other way round.
+    """
+    shape = image.shape[1:]
+    _check_dimensions(shape, plan)
+    foreground = image.any(axis=0)
+    position = torch.from_numpy(np.array(affine, np.float64))
+    # Copied, because MONAI normalises in place.
+    data: dict[str, Any] = {
+        "image": MetaTensor(np.array(image, np.float32, order="C"), affine=position),
+        "foreground": np.asarray(foreground)[None],
+    }
+    if label is not None:
+        data["label"] = MetaTensor(np.ascontiguousarray(label)[None], affine=position)
+    for name, options in preprocessing(plan, has_label=True):
+        optional = {"allow_missing_keys": True} if "label" in options["keys"] else {}
+        data = getattr(transforms, name)(**options, **optional)(data)
+    origin = Origin(
+        shape=shape,
+        spacing=tuple(np.linalg.norm(affine[:3, :3], axis=0).tolist()),
+        box=bounding_box(np.asarray(foreground)) or whole(shape),
+        to_prepared=np.linalg.inv(data["image"].affine.numpy()) @ affine,
+    )
+    return Prepared(
+        image=data["image"].as_tensor().contiguous(),
+        label=None if label is None else data["label"].as_tensor(),
+        spacing=data["image"].pixdim.tolist(),
+        origin=origin,
+    )
+
+
+def _check_dimensions(shape: tuple[int, ...], plan: Plan) -> None:
+    patch = plan.training.patch
+    if len(patch) == 2 and shape[2] > 1:
+        detail = "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch"
+        raise RefusedError(Reason.CASE_UNREADABLE, detail)
+    if len(patch) == 3 and patch[2] > 1 and shape[2] == 1:
+        detail = "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch"
+        raise RefusedError(Reason.CASE_UNREADABLE, detail)

@@ -1,0 +1,62 @@
+"""What follows from a plan for the network's inputs and outputs. Needs no torch, so that the hub can write bundles."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fedward_imaging.datasets.layouts import region_names, wanted_channels
+from fedward_protocol.plan import Network, Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+def is_softmax(plan: Plan) -> bool:
+    """Return whether the regions compete for a voxel; the network's first output is then the background."""
+    return plan.training.activation == "softmax"
+
+
+def output_names(plan: Plan) -> tuple[str, ...]:
+    """Return what each output of the network stands for."""
+    regions = region_names(plan.data)
+    return ("background", *regions) if is_softmax(plan) else regions
+
+
+def volume_patch(plan: Plan) -> tuple[int, ...]:
+    """Return the patch with three axes; a 2D image is a volume of one slice."""
+    return (*plan.training.patch, 1)[:3]
+
+
+def network_arguments(plan: Plan) -> dict[str, Any]:
+    """Return the job's arguments of the network, and those that follow from its data and patch."""
+    network = plan.model.network or Network()
+    implied: dict[str, Any] = {
+        "spatial_dims": len(plan.training.patch),
+        "in_channels": len(wanted_channels(plan.data)),
+        "out_channels": len(output_names(plan)),
+    }
+    if network.name == "UNETR":
+        implied["img_size"] = list(plan.training.patch)
+    return implied | network.args
+
+
+def check_settings(plan: Plan) -> None:
+    """Check that the settings of the built-in task fit each other.
+
+    Raises:
+        RefusedError: NETWORK_INVALID.
+    """
+    training = plan.training
+    axes = len(training.patch)
+    channels = len(plan.data.modalities)
+    unknown = {each.region for each in plan.data.label_values or ()} - set(region_names(plan.data))
+    if training.spacing and len(training.spacing) != axes:
+        detail = f"training.spacing has {len(training.spacing)} numbers and training.patch {axes}; "
+        detail += "give both two for 2D images, or three for volumes"
+    elif training.normalization and len(training.normalization) != channels:
+        detail = f"training.normalization needs one entry for each of the {channels} data.modalities"
+    elif any(axis >= axes for axis in training.mirror or ()):
+        detail = "training.mirror names axis 2, but 2D images have only 0 and 1"
+    elif unknown:
+        detail = f"data.labelValues names {min(unknown)}, which is not among data.regions"
+    else:
+        return
+    raise RefusedError(Reason.NETWORK_INVALID, detail)
