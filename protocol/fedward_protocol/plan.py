@@ -17,6 +17,8 @@ from pydantic import (
     JsonValue,
     PrivateAttr,
     StringConstraints,
+    ValidationError,
+    field_validator,
     model_validator,
 )
 from pydantic.alias_generators import to_camel
@@ -685,6 +687,16 @@ class Transport(Frozen):
     encoding: Annotated[Encoding, Field(description="How numbers are written in an update")] = "fp32"
     compression: Annotated[Literal["none", "zstd"], Field(description="How chunks are compressed")] = "none"
 
+    @field_validator("encoding", mode="before")
+    @classmethod
+    def _is_available(cls, encoding: object) -> object:
+        if encoding in ("bf16", "int8", "sparse"):
+            raise ValueError(
+                f"{encoding} is not available in this release; use fp16 or fp32 in a new job, and finish a job that "
+                "has begun with the release that began it"
+            )
+        return encoding
+
 
 class Plan(Frozen):
     """A resolved `FederatedJob`."""
@@ -748,3 +760,14 @@ class Plan(Frozen):
     def __eq__(self, other: object) -> bool:
         """Compare the settings, however they were stored."""
         return isinstance(other, Plan) and self.__dict__ == other.__dict__
+
+
+def explain_unreadable(error: ValidationError) -> str:
+    """Return in one line why `Plan.parse` refused a stored plan, and what to do."""
+    first = error.errors()[0]
+    field = ".".join(map(str, first["loc"]))[:100]
+    if first["type"] in ("extra_forbidden", "literal_error", "union_tag_invalid"):
+        return f"the plan's {field} needs a newer release of Fedward; upgrade this installation"
+    if first["type"] == "value_error":
+        return f"the plan cannot be used: {field or 'plan'}: {first['msg'].removeprefix('Value error, ')}"
+    return f"the plan is damaged or of a newer release ({field or 'plan'}: {first['msg']}); restore it, or upgrade"

@@ -58,6 +58,7 @@ class Reason(StrEnum):
     NETWORK_INVALID = "NetworkInvalid"
     BUNDLE_INVALID = "BundleInvalid"
     GPU_UNUSABLE = "GpuUnusable"
+    LOCAL_LAYERS_LOST = "LocalLayersLost"
     TRAINING_FAILED = "TrainingFailed"
     # outcomes of a job
     QUORUM_LOST = "QuorumLost"
@@ -65,6 +66,15 @@ class Reason(StrEnum):
     DEADLINE_EXCEEDED = "DeadlineExceeded"
     BACKOFF_LIMIT_EXCEEDED = "BackoffLimitExceeded"
     CANCELLED = "Cancelled"
+
+    @classmethod
+    def _missing_(cls, value: object) -> Reason | None:
+        return next((reason for reason in cls if reason.first_code == value), None)
+
+    @property
+    def first_code(self) -> str:
+        """The code in the first release, which called job tokens work orders."""
+        return self.value.replace("JobToken", "WorkOrder")
 
 
 _SENTENCES: dict[Reason, str] = {
@@ -114,6 +124,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.NETWORK_INVALID: "the network cannot be built",
     Reason.BUNDLE_INVALID: "the MONAI bundle cannot be run",
     Reason.GPU_UNUSABLE: "the trainer cannot compute on the GPU that it was allocated",
+    Reason.LOCAL_LAYERS_LOST: "the site's own values of the tensors in model.local are lost",
     Reason.TRAINING_FAILED: "local training failed",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",
     Reason.MASKS_LOST: "too few sites are left to unmask the round; the next attempt repeats it with the others",
