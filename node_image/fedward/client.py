@@ -142,6 +142,7 @@ class Federation:
         self._is_connected = False
         self._received = b""
         self._stopped = 0
+        self._metric_names: dict[str, str] = {}  # the program's, by the name under which they are sent
 
     def __iter__(self) -> Iterator[Task]:
         if not self._is_connected:
@@ -246,11 +247,23 @@ class Task:
             self._federation._send(progress={"stage": stage, **numbers})
 
     def check_metrics(self, metrics: Mapping[str, Metric]) -> None:
-        """Check that `evaluation.metric` is among the metrics. Call it before training; `submit` does it too.
+        """Check the metrics' names. Call it before training; `submit` does it too.
 
         Raises:
-            RefusedError: it is not.
+            RefusedError: they are too many, two would be sent under one name, or `evaluation.metric` is missing.
         """
+        most = self._job.plan["evaluation"].get("maxMetrics") or MOST_METRICS
+        if len(metrics) > most:
+            detail = f"the program reports {len(metrics)} metrics; a job takes {most}, or its evaluation.maxMetrics"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        for name in metrics:
+            other = self._federation._metric_names.setdefault(metric_name(name), name)
+            if other != name:
+                detail = (
+                    f"the metrics {other!r} and {name!r} would both be sent as {metric_name(name)}; let their first "
+                    "64 characters differ in ASCII letters or digits"
+                )
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
         wanted = self._job.plan["evaluation"]["metric"]
         if self.evaluates and wanted and metrics and metric_name(wanted) not in map(metric_name, metrics):
             detail = (
@@ -333,9 +346,6 @@ class Task:
 
     def _means(self, metrics: Mapping[str, Metric]) -> dict[str, tuple[float, int]]:
         """Return each metric's sum over cases and their number."""
-        if len(metrics) > MOST_METRICS:
-            detail = f"the program reports {len(metrics)} metrics; a job takes {MOST_METRICS}"
-            raise RefusedError(Reason.TRAINING_FAILED, detail)
         means = {}
         for name, value in metrics.items():
             count = self._federation.validation_cases or 1

@@ -64,14 +64,14 @@ def check_job(job: pb.JobRef, state: JobState) -> None:
         raise RefusedError(Reason.OLD_ATTEMPT, f"it is of attempt {job.attempt}, the job is at {state.attempt}")
 
 
-def check_metrics(metrics: Mapping[str, pb.MeanMetric]) -> None:
+def check_metrics(metrics: Mapping[str, pb.MeanMetric], most: int = MOST_METRICS) -> None:
     """Check that metrics can be stored and averaged.
 
     Raises:
         RefusedError: BAD_METRICS.
     """
-    if len(metrics) > MOST_METRICS:
-        raise RefusedError(Reason.BAD_METRICS, f"{len(metrics)} of them, {MOST_METRICS} at most")
+    if len(metrics) > most:
+        raise RefusedError(Reason.BAD_METRICS, f"{len(metrics)} of them, {most} at most")
     for name, mean in metrics.items():
         if not is_metric_name(name):
             raise RefusedError(Reason.BAD_METRICS, f"{name[:64]!r} is no name for one")
@@ -109,7 +109,7 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
         raise RefusedError(
             Reason.BAD_SAMPLE_COUNT, f"{header.samples}, of {announced or 'an unknown number'} announced"
         )
-    check_metrics(header.report.metrics)
+    check_metrics(header.report.metrics, state.plan.evaluation.most_metrics)
 
 
 def check_round(header: pb.UpdateHeader, state: JobState) -> None:

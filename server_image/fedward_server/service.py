@@ -189,7 +189,7 @@ class Aggregator:
             case "progress":
                 self._job.connections.of(site).progress = message.progress
             case "evaluation":
-                check_metrics(message.evaluation.metrics)
+                check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
                 await self._job.record(partial(_evaluated, site, message.evaluation))
             case "masking":
                 await self._job.record(partial(_posted, site, message.masking))

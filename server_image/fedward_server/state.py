@@ -239,7 +239,7 @@ def _with_site(state: JobState, name: str, site: Site) -> JobState:
 
 def _with_names(state: JobState, metrics: Mapping[str, events.Mean]) -> JobState:
     counted = (name for name, mean in metrics.items() if mean.count)
-    return replace(state, metric_names=first_names(state.metric_names, counted))
+    return replace(state, metric_names=first_names(state.metric_names, counted, state.plan.evaluation.most_metrics))
 
 
 def _dismiss(state: JobState, name: str) -> JobState:

@@ -64,12 +64,12 @@ def throughput(message: pb.Throughput) -> pb.Throughput:
     return measured
 
 
-def evaluation(message: pb.Evaluation, min_cases: int) -> pb.Evaluation:
+def evaluation(message: pb.Evaluation, min_cases: int, most_metrics: int = MOST_METRICS) -> pb.Evaluation:
     _check_digest(message.model_digest)
     return pb.Evaluation(
         round=message.round,
         model_digest=message.model_digest,
-        metrics=_metrics(message.metrics, min_cases),
+        metrics=_metrics(message.metrics, min_cases, most_metrics),
         evaluate_seconds=_seconds(message.evaluate_seconds),
     )
 
@@ -91,7 +91,7 @@ def fetch(message: pb.FetchModelRequest) -> pb.FetchModelRequest:
     )
 
 
-def header(message: pb.UpdateHeader, min_cases: int) -> pb.UpdateHeader:
+def header(message: pb.UpdateHeader, min_cases: int, most_metrics: int = MOST_METRICS) -> pb.UpdateHeader:
     """Rebuild an update's header, without the release, which the gateway fills in."""
     _check_digest(message.digest)
     _check_digest(message.model_digest)
@@ -107,7 +107,7 @@ def header(message: pb.UpdateHeader, min_cases: int) -> pb.UpdateHeader:
         model_digest=message.model_digest,
         samples=message.samples,
         report=pb.UpdateReport(
-            metrics=_metrics(report.metrics, min_cases),
+            metrics=_metrics(report.metrics, min_cases, most_metrics),
             train_loss=report.train_loss,
             fetch_seconds=_seconds(report.fetch_seconds),
             evaluate_seconds=_seconds(report.evaluate_seconds),
@@ -132,9 +132,9 @@ def _count(cases: int, min_cases: int) -> int:
     return cases if cases >= min_cases else 0
 
 
-def _metrics(metrics: Mapping[str, pb.MeanMetric], min_cases: int) -> dict[str, pb.MeanMetric]:
-    if len(metrics) > MOST_METRICS:
-        raise RefusedError(Reason.BAD_METRICS, f"{len(metrics)} metrics, {MOST_METRICS} at most")
+def _metrics(metrics: Mapping[str, pb.MeanMetric], min_cases: int, most: int) -> dict[str, pb.MeanMetric]:
+    if len(metrics) > most:
+        raise RefusedError(Reason.BAD_METRICS, f"{len(metrics)} metrics, {most} at most")
     for name, mean in metrics.items():
         if not is_metric_name(name) or not math.isfinite(mean.sum):
             raise RefusedError(Reason.BAD_METRICS, "a metric with an invalid name, or a value that is not finite")

@@ -15,7 +15,7 @@ from prometheus_client import Counter, Gauge, Histogram, Info
 
 from fedward_node.gateway import egress
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import JobIdentity, first_names
+from fedward_protocol.plan import MOST_METRICS, JobIdentity, first_names
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
@@ -147,6 +147,7 @@ class JobMetrics:
     Attributes:
         streams: number of the trainer's streams; two while a broken one is cleaned up.
         score: the metric by which the job chooses the best model.
+        most_metrics: number of the trainer's metrics that get a series.
     """
 
     def __init__(self, metrics: Metrics, key: tuple[str, str]) -> None:
@@ -156,6 +157,7 @@ class JobMetrics:
         self._cases = 0
         self.streams = 0
         self.score = ""
+        self.most_metrics = MOST_METRICS
         self.up, self.down = metrics.bytes.labels(*key, "up"), metrics.bytes.labels(*key, "down")
         self.released, self.evaluations = metrics.released.labels(*key), metrics.evaluations.labels(*key)
         self._relayed = metrics.relayed.labels(*key)
@@ -210,7 +212,7 @@ class JobMetrics:
         if not metrics:
             return
         means = {name: mean.sum / mean.count for name, mean in metrics.items() if mean.count}
-        self._metric_names = first_names(self._metric_names, means)
+        self._metric_names = first_names(self._metric_names, means, self.most_metrics)
         for family in (self._metrics.metric, self._metrics.score):
             family.remove_by_labels(dict(zip(JOB, self._key, strict=True)))
         for name in self._metric_names & means.keys():

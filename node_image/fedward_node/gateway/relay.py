@@ -26,7 +26,7 @@ from fedward_protocol import job_token, rpc
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.plan import JobIdentity, Plan
+from fedward_protocol.plan import MOST_METRICS, JobIdentity, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -228,6 +228,7 @@ class Session:
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
         self._requested = b""  # digest of the model whose evaluation the hub has requested
         self._is_secure = False
+        self._most_metrics = MOST_METRICS
         self._training_cases = 0  # as far as the trainer knows
         self.is_finished = False
 
@@ -269,6 +270,8 @@ class Session:
         check_sender(self._token, message.hello.job, message.hello.site)
         plan = self._plans.add(self._token, message.hello.plan)
         self._metrics.score = plan.evaluation.metric
+        self._metrics.most_metrics = plan.evaluation.most_metrics
+        self._most_metrics = plan.evaluation.most_metrics
         self._training_cases = message.hello.training_cases
         self._is_secure = plan.aggregation.is_secure
         hello = egress.hello(message.hello, self._token.min_cases)
@@ -312,7 +315,7 @@ class Session:
                 self._metrics.show_progress(message.progress)
                 return pb.SiteMessage(progress=progress)
             case "evaluation":
-                evaluation = egress.evaluation(message.evaluation, self._token.min_cases)
+                evaluation = egress.evaluation(message.evaluation, self._token.min_cases, self._most_metrics)
                 if evaluation.model_digest != self._requested:
                     _log.warning("dropped an evaluation that the hub did not request")
                     return None

@@ -101,7 +101,7 @@ class Submissions:
         if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "header":
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
         check_sender(token, part.header.job, part.header.site)
-        header = egress.header(part.header, token.min_cases)
+        header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
         loss = egress.privacy_loss(part.header)
         if header.samples < token.min_cases:
             raise RefusedError(Reason.TOO_FEW_CASES, f"{header.samples} training cases, minCases is {token.min_cases}")
@@ -193,6 +193,7 @@ class Submissions:
         _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
         metrics = self._metrics.of(token.job)
         metrics.released.inc()
+        metrics.most_metrics = plan.evaluation.most_metrics  # after a restart, an update may precede the hello
         metrics.show_evaluation(header.report.metrics)
 
         if is_secure:

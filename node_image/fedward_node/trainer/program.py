@@ -31,6 +31,8 @@ STOP_GRACE_S = 30.0
 """From the request to stop a task to SIGKILL."""
 EXIT_GRACE_S = 10.0
 """From the end of the job to SIGTERM, and from there to SIGKILL."""
+_LONGEST_MESSAGE = 1 << 20
+"""Bytes; a result with the most metrics that a plan allows exceeds asyncio's default."""
 _OF_TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE")
 """Variables that this process may have from elsewhere; torchrun sets its own for the program."""
 
@@ -242,7 +244,7 @@ class ProgramProcess:
         socket, job = self._folder / "agent.sock", self._folder / "job.json"
         replace(self._job, socket=str(socket)).write(job)
         self._messages, self._connections, self._connected = asyncio.Queue(), {}, []
-        self._server = await asyncio.start_unix_server(self._receive, socket)
+        self._server = await asyncio.start_unix_server(self._receive, socket, limit=_LONGEST_MESSAGE)
         self._process = await asyncio.create_subprocess_exec(
             *command(self._plan, self._state / "program"),
             stdin=asyncio.subprocess.DEVNULL,
