@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_protocol.files import replacing
-from fedward_protocol.job_token import Budget, PatientBudget
+from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.reasons import Reason, RefusedError
 
 MEANINGFUL_EPSILON = 10.0
@@ -143,21 +143,7 @@ class Ledger:
             RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
         """
         with self._transaction() as connection:
-            parts = cost or Cost()
-            row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
-            is_new = connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
-            spent = _spent(connection, dataset, budget.delta if budget else DEFAULT_DELTA)
-            if is_new and budget is not None and budget.epsilon is not None:
-                if cost is None:
-                    detail = "the dataset has a budget, and no filter of this job gives a guarantee"
-                    raise RefusedError(Reason.BUDGET_SPENT, detail)
-                if spent is None:
-                    detail = "updates without any guarantee left this dataset before it had a budget"
-                    raise RefusedError(Reason.BUDGET_SPENT, detail)
-                if spent > budget.epsilon:
-                    detail = f"ε would be {spent:.4g}, the budget is {budget.epsilon:.4g}"
-                    raise RefusedError(Reason.BUDGET_SPENT, detail)
-            return spent
+            return _charge(connection, dataset, release, cost, budget)
 
     def charge_reported(
         self, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float, budget: PatientBudget | None
@@ -180,22 +166,35 @@ class Ledger:
             RefusedError: as for `charge`.
         """
         with self._transaction() as connection:
-            insertion = connection.execute(
-                "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*), ?5, ?6 FROM reported "
-                "WHERE (dataset, job, round) = (?1, ?2, ?3)",
-                (dataset, *update, epsilon, delta),
-            )
-            spent, spent_delta = _reported(connection, dataset)
-            if insertion.rowcount and budget is not None:
-                query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
-                if connection.execute(query, (dataset,)).fetchone()[0]:
-                    detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
-                    raise RefusedError(Reason.BUDGET_SPENT, detail)
-                if spent > budget.epsilon or spent_delta > budget.delta:
-                    detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
-                    detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
-                    raise RefusedError(Reason.BUDGET_SPENT, detail)
-            return spent
+            return _charge_reported(connection, dataset, update, epsilon, delta, budget)
+
+    def charge_update(
+        self,
+        token: JobToken,
+        round_number: int,
+        digest: str,
+        released: str,
+        cost: Cost | None,
+        loss: tuple[float, float],
+    ) -> tuple[float | None, float]:
+        """Do `charge` and `charge_reported` in one transaction: an update that one budget refuses spends neither.
+
+        Args:
+            token: names job, data set and budgets.
+            round_number: of the update.
+            digest: of the trainer's update.
+            released: digest of the filtered update.
+            cost: of the filtered update.
+            loss: the patients' (ε, δ) that the trainer reports.
+
+        Returns:
+            The results of both.
+        """
+        update = (token.job.uid, round_number, digest)
+        release = f"{token.job.uid}/{token.attempt}/{round_number}/{digest}/{released}"
+        with self._transaction() as connection:
+            reported = _charge_reported(connection, token.dataset, update, *loss, token.patient_budget)
+            return _charge(connection, token.dataset, release, cost, token.budget), reported
 
     def spent(self, dataset: str, delta: float = DEFAULT_DELTA) -> float | None:
         """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
@@ -230,6 +229,52 @@ class Ledger:
             is_full = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
             reason = Reason.STORAGE_FULL if is_full else Reason.FILTER_FAILED
             raise RefusedError(reason, f"privacy ledger {self._path}: {error}") from error
+
+
+def _charge(
+    connection: sqlite3.Connection, dataset: str, release: str, cost: Cost | None, budget: Budget | None
+) -> float | None:
+    parts = cost or Cost()
+    row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
+    is_new = connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
+    spent = _spent(connection, dataset, budget.delta if budget else DEFAULT_DELTA)
+    if is_new and budget is not None and budget.epsilon is not None:
+        if cost is None:
+            detail = "the dataset has a budget, and no filter of this job gives a guarantee"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent is None:
+            detail = "updates without any guarantee left this dataset before it had a budget"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent > budget.epsilon:
+            detail = f"ε would be {spent:.4g}, the budget is {budget.epsilon:.4g}"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+    return spent
+
+
+def _charge_reported(
+    connection: sqlite3.Connection,
+    dataset: str,
+    update: tuple[str, int, str],
+    epsilon: float,
+    delta: float,
+    budget: PatientBudget | None,
+) -> float:
+    insertion = connection.execute(
+        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*), ?5, ?6 FROM reported "
+        "WHERE (dataset, job, round) = (?1, ?2, ?3)",
+        (dataset, *update, epsilon, delta),
+    )
+    spent, spent_delta = _reported(connection, dataset)
+    if insertion.rowcount and budget is not None:
+        query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
+        if connection.execute(query, (dataset,)).fetchone()[0]:
+            detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent > budget.epsilon or spent_delta > budget.delta:
+            detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
+            detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+    return spent
 
 
 def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float | None:

@@ -150,12 +150,9 @@ class Submissions:
         channel: grpc.aio.Channel,
     ) -> pb.UpdateReply:
         """Charge and record an update, then send it; `loss` is the patients' (ε, δ) that the trainer reports."""
-        update = (token.job.uid, header.round, header.digest.hex())
-        reported = await asyncio.to_thread(
-            self._ledger.charge_reported, token.dataset, update, *loss, token.patient_budget
+        spent, reported = await asyncio.to_thread(
+            self._ledger.charge_update, token, header.round, header.digest.hex(), release.digest, release.cost, loss
         )
-        release_id = f"{token.job.uid}/{token.attempt}/{header.round}/{header.digest.hex()}/{release.digest}"
-        spent = await asyncio.to_thread(self._ledger.charge, token.dataset, release_id, release.cost, token.budget)
         self._metrics.show_spent(token.dataset, spent, reported)
 
         header.release.CopyFrom(
