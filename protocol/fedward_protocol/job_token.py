@@ -10,19 +10,31 @@ from typing import Annotated, Literal, NoReturn
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
-from pydantic import AwareDatetime, ConfigDict, Field, StringConstraints, ValidationError, model_validator
+from pydantic import (
+    AwareDatetime,
+    ConfigDict,
+    Field,
+    StringConstraints,
+    ValidationError,
+    field_validator,
+    model_validator,
+)
 
 from fedward_protocol.plan import Filter, Frozen, JobIdentity, Name
 from fedward_protocol.reasons import Reason, RefusedError
 
 METADATA_KEY = "fedward-job-token-bin"
 """The call metadata with a trainer's job token."""
+WORK_ORDER_KEY = "fedward-work-order-bin"
+"""The same from trainers of the first release, which called the token a work order."""
 
 MAX_ENVELOPE = 4096
 """Bytes of a signed job token at most: it travels in the headers of every call."""
 
 # Signed along with the token, so that a signature made by this key for another purpose can never pass as one.
 _PURPOSE = b"fedward job token 1\n"
+_PURPOSES = {"token": _PURPOSE, "order": b"fedward work order 1\n"}
+"""By the envelope's key for the text."""
 
 Federation = Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
 Attempt = Annotated[int, Field(ge=1)]
@@ -99,6 +111,18 @@ class JobToken(Frozen):
         return self
 
 
+class _WorkOrder(JobToken):
+    """A job token as the first release wrote it."""
+
+    token_id: Annotated[str, Field(min_length=1, max_length=64, alias="orderId")]
+    required_filters: Annotated[tuple[Filter, ...], Field(max_length=16, alias="floor")] = ()
+
+    @field_validator("exports", mode="before")
+    @classmethod
+    def _without_gpu_utilisation(cls, exports: object) -> object:
+        return [each for each in exports if each != "gpuUtilisation"] if isinstance(exports, list) else exports
+
+
 def sign(token: JobToken, key: Ed25519PrivateKey) -> bytes:
     """Return the envelope: JSON that holds the token's text and the signature over it.
 
@@ -123,15 +147,16 @@ def verify(envelope: bytes, key: Ed25519PublicKey, now: datetime, site: str) -> 
     Raises:
         RefusedError: JOB_TOKEN_MALFORMED, JOB_TOKEN_FORGED, JOB_TOKEN_EXPIRED or JOB_TOKEN_MISMATCH.
     """
-    text, signature = _open_envelope(envelope)
+    form, text, signature = _open_envelope(envelope)
     try:
-        key.verify(signature, _PURPOSE + text)
+        key.verify(signature, _PURPOSES[form] + text)
     except InvalidSignature as error:
         raise RefusedError(Reason.JOB_TOKEN_FORGED) from error
     try:
-        token = JobToken.model_validate_json(text)
+        token = (_WorkOrder if form == "order" else JobToken).model_validate_json(text)
     except ValidationError as error:
-        _refuse_as_malformed(error)
+        detail = "this release cannot read what the operator signed; run the gateway from the operator's release"
+        raise RefusedError(Reason.JOB_TOKEN_MALFORMED, detail) from error
     if not token.not_before <= now < token.expires:
         detail = f"valid from {token.not_before.isoformat()} until {token.expires.isoformat()}, now {now.isoformat()}"
         clock = "; it begins later by this machine's clock, so check the clock" if now < token.not_before else ""
@@ -150,21 +175,23 @@ def read(envelope: bytes) -> TokenSubject:
     Raises:
         RefusedError: JOB_TOKEN_MALFORMED.
     """
-    text, _ = _open_envelope(envelope)
+    _, text, _ = _open_envelope(envelope)
     try:
         return TokenSubject.model_validate_json(text)
     except ValidationError as error:
         _refuse_as_malformed(error)
 
 
-def _open_envelope(envelope: bytes) -> tuple[bytes, bytes]:
+def _open_envelope(envelope: bytes) -> tuple[str, bytes, bytes]:
+    """Return the key of `_PURPOSES`, the text and the signature."""
     if len(envelope) > MAX_ENVELOPE:
         raise RefusedError(Reason.JOB_TOKEN_MALFORMED, f"longer than {MAX_ENVELOPE} bytes")
     try:
         document = json.loads(envelope.decode("utf-8"))
-        if not isinstance(document, dict) or document.keys() != {"token", "signature"}:
+        form = "order" if "order" in document else "token"
+        if not isinstance(document, dict) or document.keys() != {form, "signature"}:
             raise ValueError("not an envelope")
-        return document["token"].encode(), base64.b64decode(document["signature"], validate=True)
+        return form, document[form].encode(), base64.b64decode(document["signature"], validate=True)
     except (ValueError, RecursionError, AttributeError, TypeError, binascii.Error) as error:
         _refuse_as_malformed(error)
 

@@ -183,9 +183,11 @@ def status_of(reason: Reason) -> grpc.StatusCode:
     return _STATUS.get(reason, grpc.StatusCode.FAILED_PRECONDITION)
 
 
-async def abort(context: grpc.aio.ServicerContext[Any, Any], error: RefusedError) -> NoReturn:
-    """End a call with a refusal's status, detail and code; this raises, as gRPC's own abort does."""
-    trailing = ((REASON_KEY, error.reason.value),)
+async def abort(
+    context: grpc.aio.ServicerContext[Any, Any], error: RefusedError, *, code: str | None = None
+) -> NoReturn:
+    """End a call with a refusal's status, detail and code, or another `code`; this raises, as gRPC's own abort does."""
+    trailing = ((REASON_KEY, code or error.reason.value),)
     await context.abort(status_of(error.reason), error.detail[:_LONGEST_DETAIL], trailing)
     raise AssertionError("abort always raises")
 

@@ -91,11 +91,12 @@ class Layout:
     header: bytes
 
     @classmethod
-    def of(cls, specs: Iterable[TensorSpec]) -> Layout:
+    def of(cls, specs: Iterable[TensorSpec], metadata: Mapping[str, str] | None = None) -> Layout:
         """Lay tensors out as the safetensors package does; the same tensors always give the same bytes."""
         ordered = sorted(specs, key=lambda spec: (spec.dtype == "F16", spec.name))
         ends = list(accumulate((spec.nbytes for spec in ordered), initial=0))
-        document = {
+        document: dict[str, object] = {"__metadata__": dict(metadata)} if metadata else {}
+        document |= {
             spec.name: {"dtype": spec.dtype, "shape": spec.shape, "data_offsets": (start, start + spec.nbytes)}
             for spec, start in zip(ordered, ends, strict=False)
         }
@@ -296,7 +297,13 @@ def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: 
 
 def largest_update_nbytes(model: Layout) -> int:
     """Return how many bytes no update of `model` exceeds."""
-    return model.encoded("fp32").nbytes
+    return _with_named_encoding(model, "fp32").nbytes
+
+
+def _with_named_encoding(model: Layout, encoding: Encoding) -> Layout:
+    """Return the layout of an update as the first release wrote it."""
+    specs = (TensorSpec(spec.name, _DTYPES[encoding], spec.shape) for spec in model.specs)
+    return Layout.of(specs, {"fedward.encoding": encoding})
 
 
 def open_update(path: Path, model: Layout) -> TensorFile:
@@ -309,7 +316,8 @@ def open_update(path: Path, model: Layout) -> TensorFile:
     if path.stat().st_size > largest_update_nbytes(model):
         raise RefusedError(Reason.TOO_LARGE)
     update = TensorFile(path)
-    if all(update.layout.header != model.encoded(encoding).header for encoding in _DTYPES):
+    layouts = (lay_out(model, encoding) for lay_out in (Layout.encoded, _with_named_encoding) for encoding in _DTYPES)
+    if all(update.layout.header != layout.header for layout in layouts):
         shapes = {(spec.name, spec.shape) for spec in update.layout.specs}
         odd = min(shapes ^ {(spec.name, spec.shape) for spec in model.specs}, default=("the header", ()))
         raise RefusedError(Reason.WRONG_SHAPE, f"at {odd[0][:80]!r}")

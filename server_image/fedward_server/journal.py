@@ -117,7 +117,7 @@ def _check_schema(connection: sqlite3.Connection, path: Path) -> int:
     """Return the journal's version, 0 for an empty one."""
     (version,) = connection.execute("PRAGMA user_version").fetchone()
     if version > SCHEMA_VERSION:
-        raise JournalError(f"{path} has schema {version}, this version reads {SCHEMA_VERSION} at most")
+        raise JournalError(f"{path} has schema {version}, this version reads {SCHEMA_VERSION} at most; upgrade Fedward")
     return int(version)
 
 
@@ -129,5 +129,7 @@ def _explained(path: Path) -> Iterator[None]:
     except sqlite3.OperationalError as error:
         raise JournalError(f"{path}: {error}") from error
     except (sqlite3.DatabaseError, ValidationError) as error:
+        if isinstance(error, ValidationError) and error.errors()[0]["type"] in ("union_tag_invalid", "extra_forbidden"):
+            raise JournalError(f"{path} has events of a newer release; upgrade Fedward") from error
         what = str(error).partition("\n")[0]
         raise JournalError(f"{path} is damaged ({what}); restore it, or start the job anew") from error

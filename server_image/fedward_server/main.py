@@ -10,9 +10,11 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
+from pydantic import ValidationError
+
 from fedward_protocol import logs, probes
 from fedward_protocol.pki import CertificateFolder
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.rpc import Server
 from fedward_server import events
@@ -60,7 +62,10 @@ async def _serve(chosen: argparse.Namespace) -> int:
     stopped = asyncio.Event()
     for kind in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(kind, stopped.set)
-    plan = Plan.parse(chosen.plan.read_bytes())
+    try:
+        plan = Plan.parse(chosen.plan.read_bytes())
+    except ValidationError as error:
+        raise StartError(explain_unreadable(error)) from error
     job_name = f"{plan.job.namespace}/{plan.job.name}"
     logs.bind(job=job_name, attempt=chosen.attempt)
     chosen.state.mkdir(parents=True, exist_ok=True)

@@ -22,6 +22,8 @@ class Models:
     def __init__(self, root: Path) -> None:
         self._root = root
         root.mkdir(parents=True, exist_ok=True)
+        for path in root.glob("*.momentum.safetensors"):  # the first release's name for FedAvgM's only moment
+            path.replace(path.with_name(path.name.replace(".momentum.", ".moment1.")))
 
     def path(self, round_number: int) -> Path:
         """Return the file of the model into which `round_number` rounds are aggregated."""

@@ -22,6 +22,7 @@ from fedward_protocol import logs, probes
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import Certificate, CertificateFolder
 from fedward_protocol.probes import keep_chunk_buffers
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.rpc import Server
 
 STOP_S = 2.0
@@ -38,7 +39,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     keep_chunk_buffers()
     try:
         asyncio.run(_serve(chosen))
-    except probes.ProbesError as error:
+    except (probes.ProbesError, RefusedError) as error:
         _log.critical(str(error))
         return 1
     return 0

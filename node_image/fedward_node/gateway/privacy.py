@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedward_node.gateway.migration import copy_ledger
 from fedward_protocol.files import replacing
 from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.reasons import Reason, RefusedError
@@ -83,7 +84,7 @@ def _scaled_erfc(x: float) -> float:
 
 _SCHEMA_VERSION = 2
 _SCHEMA = """
-CREATE TABLE release (
+CREATE TABLE IF NOT EXISTS release (
     dataset TEXT NOT NULL,
     id TEXT NOT NULL,
     guaranteed INTEGER NOT NULL,
@@ -104,6 +105,10 @@ CREATE TABLE IF NOT EXISTS reported (
     PRIMARY KEY (dataset, job, round, digest)
 ) STRICT, WITHOUT ROWID
 """
+_ANSWERS_SCHEMA = """
+CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NULL, squares REAL NOT NULL) STRICT
+"""
+"""From version 1: the part of `pure` that is the ε of svt's single values, and the sum of their squares."""
 _LOCK_TIMEOUT_S = 30.0
 
 
@@ -111,21 +116,28 @@ class Ledger:
     """The privacy loss of each data set over all jobs, in an SQLite file that threads and processes may share."""
 
     def __init__(self, path: Path) -> None:
-        """Open the ledger, or create it.
+        """Open, create or migrate the ledger, in one transaction.
 
         Raises:
-            RefusedError: FILTER_FAILED or STORAGE_FULL; the file cannot be read, or is of another version.
+            RefusedError: FILTER_FAILED or STORAGE_FULL; the file cannot be read, or is of a newer version.
         """
         self._path = path
         with self._transaction() as connection:
             (version,) = connection.execute("PRAGMA user_version").fetchone()
-            if version == 0:
-                connection.execute(_SCHEMA)
-                connection.execute(f"PRAGMA user_version = {_SCHEMA_VERSION}")
-            elif version != _SCHEMA_VERSION:
-                detail = f"the privacy ledger {path} has version {version}, not {_SCHEMA_VERSION}"
+            if version > _SCHEMA_VERSION:
+                detail = (
+                    f"the privacy ledger {path} has version {version}, and this release reads {_SCHEMA_VERSION} at "
+                    "most; run the newer release, and do not delete the file: it records the spent budget"
+                )
                 raise RefusedError(Reason.FILTER_FAILED, detail)
-            connection.execute(_REPORTED_SCHEMA)
+            if version == 1:
+                connection.execute("ALTER TABLE release RENAME TO release_1")
+            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA):
+                connection.execute(schema)
+            if version == 1:
+                copy_ledger(connection)
+            if version < _SCHEMA_VERSION:
+                connection.execute(f"PRAGMA user_version = {_SCHEMA_VERSION}")
 
     def charge(self, dataset: str, release: str, cost: Cost | None, budget: Budget | None) -> float | None:
         """Record a release before it leaves; it is on disk when this returns.
@@ -284,7 +296,14 @@ def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float 
         if not guaranteed:
             return None
         total += Cost(pure, gaussian)
-    return total.epsilon(delta)
+    migrated = connection.execute("SELECT total, squares FROM answers WHERE dataset = ?", (dataset,)).fetchone()
+    if migrated is None or delta == 0:
+        return total.epsilon(delta)
+    # Version 1 also bounded these by zero-concentrated DP. Without that bound, migrating would spend budget.
+    answers, squares = migrated
+    rho = (squares + total.gaussian) / 2
+    concentrated: float = total.pure - answers + rho + 2 * math.sqrt(-rho * math.log(delta))
+    return min(total.epsilon(delta), concentrated)
 
 
 def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, float]:

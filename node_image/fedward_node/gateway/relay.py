@@ -22,11 +22,12 @@ from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
+from fedward_node.gateway.migration import adopt_expiries
 from fedward_protocol import job_token, rpc
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.plan import MOST_METRICS, JobIdentity, Plan
+from fedward_protocol.plan import MOST_METRICS, JobIdentity, Plan, explain_unreadable
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -59,7 +60,7 @@ def verify_token(
     Raises:
         RefusedError: JOB_TOKEN_MISSING, or why the token is not valid here.
     """
-    envelopes = [value for key, value in metadata if key == job_token.METADATA_KEY]
+    envelopes = [value for key, value in metadata if key in (job_token.METADATA_KEY, job_token.WORK_ORDER_KEY)]
     if len(envelopes) != 1 or not isinstance(envelopes[0], bytes):
         raise RefusedError(Reason.JOB_TOKEN_MISSING, f"{len(envelopes)} job tokens in the call's metadata")
     token = job_token.verify(envelopes[0], key, now, identity.name)
@@ -89,6 +90,7 @@ class Plans:
 
     def __init__(self, state: Path) -> None:
         self._folder, self._digests = state / "plans", state / "plan-digests"
+        adopt_expiries(self._folder)
 
     def add(self, token: JobToken, text: bytes) -> Plan:
         """Check a trainer's plan against its token, and store it.
@@ -145,7 +147,7 @@ def _read_plan(token: JobToken, text: bytes) -> Plan:
     try:
         plan = Plan.parse(text)
     except ValidationError as error:
-        raise RefusedError(Reason.PLAN_MISMATCH, "this version cannot read it") from error
+        raise RefusedError(Reason.PLAN_MISMATCH, explain_unreadable(error)) from error
     if (plan.federation, plan.job) != (token.federation, token.job) or token.site not in plan.sites:
         raise RefusedError(Reason.PLAN_MISMATCH, "its federation, job or sites are not the token's")
     return plan

@@ -23,7 +23,7 @@ from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.submission import Submissions, SubmitContext
 from fedward_protocol import logs, rpc
-from fedward_protocol.job_token import JobToken
+from fedward_protocol.job_token import WORK_ORDER_KEY, JobToken
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import JobIdentity
@@ -182,7 +182,8 @@ class Gateway:
         self._report(job, refused)
         if refused.reason is Reason.HUB_UNREACHABLE:
             self._metrics.call_failed(call)
-        await rpc.abort(context, refused)
+        is_first_release = any(key == WORK_ORDER_KEY for key, _ in context.invocation_metadata() or ())
+        await rpc.abort(context, refused, code=refused.reason.first_code if is_first_release else None)
 
     def _report(self, job: JobIdentity | None, refused: RefusedError) -> None:
         """Count and log a refusal. Trainers retry during an outage, so repetitions are logged less and less often."""

@@ -25,6 +25,7 @@ from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.filters import Release, filter_update
 from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.migration import adopt_release
 from fedward_node.gateway.privacy import Ledger, derive_key, load_key
 from fedward_node.gateway.relay import check_sender, metric_facts
 from fedward_node.sending import file_chunks, send_update, submitter
@@ -118,6 +119,8 @@ class Submissions:
         # Two updates under the same masks would reveal their difference: whatever comes later, only the first is sent.
         name = "masked" if is_secure else key.hex()[:32]
         description = self._job_folder(token.job.uid) / f"{token.attempt}-{header.round}-{name}.json"
+        if not is_secure:
+            adopt_release(description, header, filters, encoding)
         receipt = description.with_suffix(".receipt")
         if receipt.exists():
             return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))

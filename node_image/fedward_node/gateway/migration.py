@@ -1,0 +1,69 @@
+"""Take over the state that a gateway of the first release stored. Each step can be repeated after a crash."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import sqlite3
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Encoding, Filter
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+def copy_ledger(connection: sqlite3.Connection) -> None:
+    """Move the rows of version 1 from the table `release_1` into the current tables, in the caller's transaction."""
+    connection.execute(
+        "INSERT INTO release SELECT dataset, "
+        "job || '/' || attempt || '/' || round || '/' || lower(hex(raw)) || '/' || lower(hex(released)), "
+        "guaranteed, pure + answers, gaussian FROM release_1"
+    )
+    connection.execute(
+        "INSERT INTO answers SELECT dataset, sum(answers), sum(answers_squared) FROM release_1 "
+        "WHERE answers > 0 GROUP BY dataset"
+    )
+    # These updates were trained without DP-SGD, so a patientBudget cannot be promised after them.
+    connection.execute(
+        "INSERT OR IGNORE INTO reported SELECT dataset, job, round, lower(hex(raw)), 0, 0, 0 FROM release_1"
+    )
+    connection.execute("DROP TABLE release_1")
+
+
+def adopt_expiries(plans: Path) -> None:
+    """Move each plan's expiry from a file of its own to the plan's modification time."""
+    for record in plans.glob("*.expires"):
+        expires = datetime.fromisoformat(record.read_text()).timestamp()
+        with suppress(FileNotFoundError):
+            os.utime(record.with_suffix(".json"), (expires, expires))
+        record.unlink()
+
+
+def adopt_release(description: Path, header: pb.UpdateHeader, filters: Sequence[Filter], encoding: Encoding) -> None:
+    """Rename the files of an update that was filtered already: with new noise it would be charged a second time.
+
+    Args:
+        description: where the update's description belongs now.
+        header: of the trainer's update.
+        filters: of job and site.
+        encoding: of the filtered update.
+    """
+    settings = [rule.model_dump(mode="json") for rule in filters]
+    facts = [header.job.uid, header.job.attempt, header.round, header.digest.hex(), settings, encoding]
+    key = hashlib.sha256(json.dumps(facts, sort_keys=True).encode()).hexdigest()
+    old = description.with_name(f"{header.job.attempt}-{header.round}-{key[:32]}.json")
+    if not old.exists():
+        return
+    release = json.loads(old.read_bytes())
+    del release["path"]
+    if cost := release["cost"]:
+        release["cost"] = {"pure": cost["pure"] + cost["answers"], "gaussian": cost["gaussian"]}
+    for before, after in ((".safetensors", f".{release['digest']}.safetensors"), (".receipt", ".receipt")):
+        with suppress(FileNotFoundError):
+            old.with_suffix(before).replace(description.with_suffix(after))
+    write_file(description, json.dumps(release))
+    old.unlink()
