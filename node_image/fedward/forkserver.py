@@ -62,7 +62,7 @@ def serve(address: Path, modules: list[str]) -> list[str]:
                 _close(listener, client, *clients, *programs)
                 return _take_over(request, streams)
             _close(*streams)
-            programs[os.pidfd_open(process)] = _Program(process, client)
+            programs[_open_process(process)] = _Program(process, client)
 
 
 @dataclass(slots=True)
@@ -86,6 +86,14 @@ class _Program:
         with contextlib.suppress(OSError):
             self.client.sendall(str(code if code >= 0 else 128 - code).encode())
         _close(handle, self.client)
+
+
+def _open_process(process: int) -> int:
+    if sys.platform == "linux":
+        handle = os.pidfd_open(process)
+    else:
+        raise OSError("the fork server needs Linux")
+    return handle
 
 
 def _close(*files: int | socket.socket) -> None:

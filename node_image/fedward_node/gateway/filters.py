@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from fractions import Fraction
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import numpy as np
 
@@ -58,7 +58,7 @@ class Update:
         """Return a new array in an unnamed file."""
         with tempfile.TemporaryFile(dir=self._folder) as file:
             # Reserved first, because a full disk would otherwise kill the process at the first access.
-            os.posix_fallocate(file.fileno(), 0, 4 * max(size, 1))
+            _reserve(file, 4 * max(size, 1))
             return np.memmap(file, np.float32, "r+", shape=(max(size, 1),))[:size]
 
     def blocks(self) -> Iterator[Values]:
@@ -75,6 +75,14 @@ class Update:
         for name, place in self.tensors.items():
             if not all(np.isfinite(block).all() for block in _blocks(self.values[place])):
                 raise RefusedError(Reason.FILTER_FAILED, f"{name} contains NaN or infinity")
+
+
+def _reserve(file: IO[bytes], nbytes: int) -> None:
+    if hasattr(os, "posix_fallocate"):
+        os.posix_fallocate(file.fileno(), 0, nbytes)
+    else:  # macOS
+        file.writelines(bytes(min(_BLOCK, nbytes - start)) for start in range(0, nbytes, _BLOCK))
+        file.flush()
 
 
 def _blocks(values: Values) -> Iterator[Values]:
