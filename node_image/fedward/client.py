@@ -20,6 +20,7 @@ from typing import Any, TypeAlias
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward.weights import read_weights
 from fedward_protocol.plan import MOST_METRICS, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -109,7 +110,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     current = job()
     if current.initial is not None:
         if current.weights is not None:
-            _load(model, read_tensors(current.weights))
+            _load(model, read_weights(current.weights))
         first = _arrays(model)
         _check_first(first, current.plan["model"]["local"])
         write_tensors(current.initial, first)
