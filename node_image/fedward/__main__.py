@@ -9,12 +9,13 @@ from __future__ import annotations
 import json
 import multiprocessing
 import os
+import re
 import runpy
 import sys
 import traceback
 from pathlib import Path
 
-from fedward.client import VARIABLE, DivergedError
+from fedward.client import VARIABLE, DivergedError, job
 from fedward_protocol.reasons import Reason, RefusedError
 
 FAILURE = "failure.json"
@@ -57,6 +58,8 @@ def explain(error: Exception) -> RefusedError:
     detail = (
         f"{type(error).__name__} in {Path(place.filename).name}, line {place.lineno}; the site's log has the details"
     )
+    if VARIABLE in os.environ and job().initial is not None and re.search("CUDA|NVIDIA|NCCL|GPU|_cuda", str(error)):
+        detail += "; the first model is created without a GPU, so use the GPU only after fedward.connect()"
     return RefusedError(Reason.TRAINING_FAILED, detail)
 
 

@@ -22,6 +22,7 @@ from typing import Any, TypeVar
 from fedward import forkserver
 from fedward.__main__ import FAILURE
 from fedward.client import VARIABLE, Job
+from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -35,6 +36,15 @@ _LONGEST_MESSAGE = 1 << 20
 """Bytes; a result with the most metrics that a plan allows exceeds asyncio's default."""
 _OF_TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE")
 """Variables that this process may have from elsewhere; torchrun sets its own for the program."""
+_ONLY_RANK = {
+    "RANK": "0",
+    "LOCAL_RANK": "0",
+    "WORLD_SIZE": "1",
+    "LOCAL_WORLD_SIZE": "1",
+    "MASTER_ADDR": "127.0.0.1",
+    "MASTER_PORT": "0",
+}
+"""What torchrun would set for a single process; port 0 is any free one."""
 
 _log = logging.getLogger(__name__)
 
@@ -142,7 +152,7 @@ class EndedError(Exception):
 
 
 def create_first_model(plan: Plan, output: Path, weights: Path | None = None) -> None:
-    """Let the training program create the job's first model, without data.
+    """Let the training program create the job's first model, without data and without a GPU.
 
     Args:
         plan: the job.
@@ -152,11 +162,30 @@ def create_first_model(plan: Plan, output: Path, weights: Path | None = None) ->
     Raises:
         RefusedError: the program failed.
     """
+    if plan.model.script is None or plan.model.script.processes == 1:
+        _create_first_model(plan, output, weights, {})
+        return
+    try:
+        _create_first_model(plan, output, weights, _ONLY_RANK)
+    except RefusedError as refused:
+        # Many programs select a GPU as soon as they find a rank, and run on the CPU otherwise.
+        _log.warning("the program failed as rank 0, and is started again without a rank: %s", refused.detail)
+        try:
+            _create_first_model(plan, output, weights, {})
+        except RefusedError:
+            raise refused from None
+
+
+def _environment(job: Path) -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN} | {VARIABLE: str(job)}
+
+
+def _create_first_model(plan: Plan, output: Path, weights: Path | None, rank: Mapping[str, str]) -> None:
     with tempfile.TemporaryDirectory(prefix="fedward-") as name:
         folder = Path(name)
         plan_fields = plan.model_dump(mode="json", by_alias=True)
         Job(plan_fields, "", (), folder, initial=output, weights=weights).write(folder / "job.json")
-        environment = {**os.environ, VARIABLE: str(folder / "job.json")}
+        environment = {**_environment(folder / "job.json"), **rank, "CUDA_VISIBLE_DEVICES": ""}
         process = subprocess.run(  # noqa: S603 - the job's program
             command(plan, folder / "program", processes=1), env=environment, stdin=subprocess.DEVNULL, check=False
         )
@@ -191,6 +220,7 @@ class ProgramProcess:
 
     async def start(self) -> Cases:
         """Start the program and wait until it has connected."""
+        await require_allocated_gpus()
         return await self._until_final(self._start)
 
     async def run(self, task: Task, report: Callable[[Progress], None]) -> Result:
@@ -248,7 +278,7 @@ class ProgramProcess:
         self._process = await asyncio.create_subprocess_exec(
             *command(self._plan, self._state / "program"),
             stdin=asyncio.subprocess.DEVNULL,
-            env={name: value for name, value in os.environ.items() if name not in _OF_TORCHRUN} | {VARIABLE: str(job)},
+            env=_environment(job),
         )
         self._watching = asyncio.create_task(self._watch(self._process))
 
