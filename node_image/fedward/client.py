@@ -201,6 +201,7 @@ class Task:
         self._federation, self._job = federation, federation._job
         self._number: int = fields["number"]
         self._model, self._output = Path(fields["model"]), Path(fields["output"])
+        self._contributed_round: int = fields.get("contributed_round", 0)
         self._is_answered = False
         self._anchor: dict[str, Any] = {}
         self._seconds = {"evaluate": 0.0, "train": 0.0}
@@ -226,11 +227,11 @@ class Task:
         """Copy the global weights into the model, in place; tensors named by `model.local` get this site's own values.
 
         Raises:
-            RefusedError: the model's tensors are not the federation's.
+            RefusedError: the model's tensors are not the federation's, or this site's own values are lost.
         """
         weights = read_tensors(self._model)
-        for own in self._local_files()[-1:]:
-            weights |= read_tensors(own)
+        if any(map(self._stays_local, weights)):
+            weights |= self._read_local()
         _load(model, weights)
 
     def progress(self, fraction: float, *, loss: float = math.nan, cases: int = 0, stage: str = "train") -> None:
@@ -371,7 +372,7 @@ class Task:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         local = set(filter(self._stays_local, received))
         if local:
-            own = self._job.state / f"local-{self.round:05}.safetensors"
+            own = self._local_file(self.round)
             write_tensors(own, {name: trained[name] for name in local})
             for old in self._local_files()[:-1]:  # the last one is needed if this round is repeated
                 old.unlink()
@@ -380,10 +381,33 @@ class Task:
     def _stays_local(self, name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
 
+    def _read_local(self) -> Arrays:
+        """Return this site's latest own tensors; none before it has trained."""
+        latest = max(self._local_files(), default=None)
+        if latest is not None and latest >= self._local_file(self._contributed_round):
+            return read_tensors(latest)
+        if self._contributed_round:
+            detail = (
+                f"the state folder lacks those of round {self._contributed_round}; restore it, or start a new job "
+                "with a lasting folder (on a cluster, the policy's stateVolume)"
+            )
+            raise RefusedError(Reason.LOCAL_LAYERS_LOST, detail)
+        if self._model_round:
+            message = f"this site has no values of model.local in round {self.round}, and uses the initial ones"
+            warnings.warn(message, stacklevel=3)
+        return {}
+
+    @property
+    def _model_round(self) -> int:
+        return self.round - 1 if self.trains else self.round
+
+    def _local_file(self, round_number: int) -> Path:
+        return self._job.state / f"local-{round_number:05}.safetensors"
+
     def _local_files(self) -> list[Path]:
         """Return the files of this site's own tensors that are not newer than the received model, oldest first."""
-        newest = f"local-{self.round - 1 if self.trains else self.round:05}.safetensors"
-        return sorted(each for each in self._job.state.glob("local-*.safetensors") if each.name <= newest)
+        newest = self._local_file(self._model_round)
+        return sorted(each for each in self._job.state.glob("local-*.safetensors") if each <= newest)
 
 
 def _unwrapped(model: Any) -> Any:

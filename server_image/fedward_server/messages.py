@@ -162,6 +162,14 @@ def release_message(release: events.Release | None) -> pb.Release | None:
     return None if release is None else pb.Release(**release.model_dump())
 
 
+def _contributed_round(state: JobState, site: str) -> int | None:
+    """Return the round whose local layers the site must have. By itself, it cannot tell a loss from a late start."""
+    if not state.plan.model.local:
+        return None
+    part = state.sites[site].part
+    return part.update.round if part else 0
+
+
 def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     """Return what the site should do in this state."""
     if state.sites[site].is_dismissed:
@@ -169,14 +177,18 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     if state.failure is not None:
         return pb.HubMessage(abort=_failure_message(state.failure))
     latest, why = state.latest, "the other sites"
+    contributed = _contributed_round(state, site)
     match state.phase:
         case Phase.TRAINING if site not in state.round_sites:
             why = "the next round"
         case Phase.TRAINING if latest is not None and site not in state.arrivals:
             evaluate = latest.round % state.plan.evaluation.every == 0
-            return pb.HubMessage(train=pb.Train(round=state.round, model=model_ref(latest), evaluate=evaluate))
+            train = pb.Train(
+                round=state.round, model=model_ref(latest), evaluate=evaluate, contributed_round=contributed
+            )
+            return pb.HubMessage(train=train)
         case Phase.EVALUATING if latest is not None and site not in state.evaluations:
-            return pb.HubMessage(evaluate=pb.Evaluate(model=model_ref(latest)))
+            return pb.HubMessage(evaluate=pb.Evaluate(model=model_ref(latest), contributed_round=contributed))
         case Phase.COMPLETED if state.best is not None:
             return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best)))
         case Phase.TRAINING:

@@ -174,7 +174,7 @@ class Agent:
                 case pb.Train():
                     await self._train(instruction)
                 case pb.Evaluate():
-                    self._session.send(await self._evaluate(instruction.model))
+                    self._session.send(await self._evaluate(instruction))
                 case pb.Wait():
                     self._report(0, "wait")
         except RefusedError as refused:
@@ -200,7 +200,8 @@ class Agent:
         known = self._state.evaluation(instruction.model.digest)
         trained, path = self._state.trained_path, self._state.update_path(instruction.round)
         self._state.forget_update(instruction.round)
-        task = Task(instruction.round, model, trained, evaluates=instruction.evaluate and known is None)
+        evaluates = instruction.evaluate and known is None
+        task = Task(instruction.round, model, trained, evaluates, self._contributed_round(instruction))
         result = await self._run(task)
         evaluation = self._store_evaluation(instruction.model, result) if task.evaluates else known or pb.Evaluation()
         # Filters need exact values; they encode the update afterwards.
@@ -229,11 +230,19 @@ class Agent:
         _log.info("update is ready", extra=found)
         return header
 
-    async def _evaluate(self, ref: pb.ModelRef) -> pb.Evaluation:
+    async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
+        ref = instruction.model
         if known := self._state.evaluation(ref.digest):
             return known
         model = await self._fetch(ref, ref.round)
-        return self._store_evaluation(ref, await self._run(Task(ref.round, model, None, evaluates=True)))
+        task = Task(ref.round, model, None, evaluates=True, contributed_round=self._contributed_round(instruction))
+        return self._store_evaluation(ref, await self._run(task))
+
+    def _contributed_round(self, instruction: pb.Train | pb.Evaluate) -> int:
+        if instruction.HasField("contributed_round"):
+            return instruction.contributed_round
+        # Hubs of earlier releases do not send it, but with a full quorum every site was part of every round.
+        return instruction.model.round if self._plan.rounds.quorum == len(self._plan.sites) else 0
 
     def _store_evaluation(self, ref: pb.ModelRef, result: Result) -> pb.Evaluation:
         metrics = {name: pb.MeanMetric(sum=total, count=count) for name, (total, count) in result.metrics.items()}

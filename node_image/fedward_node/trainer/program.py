@@ -69,12 +69,14 @@ class Task:
         model: the global weights (safetensors, float32).
         output: the file for the trained weights; None for a task that only evaluates.
         evaluates: whether to evaluate the model.
+        contributed_round: the last aggregated round with an update of this site; 0 if none is known.
     """
 
     round: int
     model: Path
     output: Path | None
     evaluates: bool
+    contributed_round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,6 +326,7 @@ class ProgramProcess:
             "output": str(task.output or ""),
             "trains": trains,
             "evaluates": task.evaluates,
+            "contributed_round": task.contributed_round,
             "epochs": training.local_epochs if trains and not training.local_steps else 0,
             "steps": training.local_steps or 0 if trains else 0,
             "learning_rate": training.optimizer.rate(max(1, task.round), self._plan.rounds.count),

@@ -455,9 +455,12 @@ class Train(_message.Message):
     ROUND_FIELD_NUMBER: _builtins.int
     MODEL_FIELD_NUMBER: _builtins.int
     EVALUATE_FIELD_NUMBER: _builtins.int
+    CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     evaluate: _builtins.bool
     """evaluate `model` before training, and send the metrics with the update"""
+    contributed_round: _builtins.int
+    """Only with model.local: the last aggregated round with an update of this site, or 0."""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     def __init__(
@@ -466,12 +469,15 @@ class Train(_message.Message):
         round: _builtins.int = ...,
         model: Global___ModelRef | None = ...,
         evaluate: _builtins.bool = ...,
+        contributed_round: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate", b"evaluate", "model", b"model", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "model", b"model", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
+    _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__contributed_round) -> _WhichOneofReturnType__contributed_round | None: ...
 
 Global___Train: _TypeAlias = Train  # noqa: Y015
 
@@ -480,18 +486,24 @@ class Evaluate(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MODEL_FIELD_NUMBER: _builtins.int
+    CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
+    contributed_round: _builtins.int
+    """as in Train"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     def __init__(
         self,
         *,
         model: Global___ModelRef | None = ...,
+        contributed_round: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
+    _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__contributed_round) -> _WhichOneofReturnType__contributed_round | None: ...
 
 Global___Evaluate: _TypeAlias = Evaluate  # noqa: Y015
 
