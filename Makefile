@@ -4,10 +4,11 @@ VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 REQUIREMENTS := scripts/requirements
+SKIPPED := .pytest_cache/skipped
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster kube kube-up kube-down nodes e2e e2e-all cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
+.PHONY: help setup demo test lint types imports unit process cluster kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -27,6 +28,9 @@ demo: setup     ## four synthetic hospitals train one model on this machine; say
 	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
 
 test: lint types imports unit process cluster ## every check and every test
+	@echo "Passed. Skipped tests, and what they need:"
+	@grep -h . $(SKIPPED)/* || echo "    none"
+	@echo "Not included: make e2e and make upgrade (as root, after make kube nodes), make gpu"
 
 lint: setup
 	@$(BIN)/ruff check .
@@ -36,11 +40,11 @@ types: setup
 imports: setup
 	@$(BIN)/lint-imports
 unit: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not process and not cluster and not e2e'
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e'
 process: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -m process
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -m process
 cluster: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -n 2 --dist loadfile -m cluster
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
 	@$(BIN)/python -m tests.kube.build
 
@@ -56,6 +60,8 @@ e2e: setup      ## two real clusters of containers, three hospitals, the charts,
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m 'e2e and not thorough'
 e2e-all: setup  ## the same, and everything that can go wrong in it
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e
+upgrade: setup  ## upgrade the previous release on such clusters while a job runs
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at
 	@$(BIN)/python -m tests.e2e.demo up

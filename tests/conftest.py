@@ -1,7 +1,57 @@
-"""Settings for all tests."""
+"""Settings for all tests, and what happens when one is skipped."""
 
+import os
+import re
+from collections import Counter
+from pathlib import Path
+
+import pytest
 from hypothesis import settings
 
 # A time limit for a single example fails on a busy machine.
 settings.register_profile("fedward", deadline=None)
 settings.load_profile("fedward")
+
+OPTIONAL = re.compile("FEDWARD_TEST_DATA|GPU|IPv6")
+"""Reasons to skip a test that no installation can remove."""
+
+
+def pytest_addoption(parser):
+    parser.addoption("--skipped", type=Path, metavar="FILE", help="write how many tests were skipped, and why")
+
+
+def pytest_collection_modifyitems(config, items):
+    # The upgrade test needs clusters on which no other test has installed anything.
+    if config.option.markexpr != "upgrade":
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("upgrade")])
+        items[:] = [item for item in items if not item.get_closest_marker("upgrade")]
+
+
+def reason_of(report):
+    return report.longrepr[2].removeprefix("Skipped: ")
+
+
+def fail_if_strict(report):
+    is_skipped = report.skipped and not hasattr(report, "wasxfail")
+    if is_skipped and os.environ.get("FEDWARD_TEST_STRICT") and not OPTIONAL.search(reason_of(report)):
+        report.longrepr = f"a prerequisite is missing, and FEDWARD_TEST_STRICT is set: {reason_of(report)}"
+        report.outcome = "failed"
+    return report
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport():
+    return fail_if_strict((yield))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report():
+    return fail_if_strict((yield))
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    path = config.getoption("skipped")
+    if path and not hasattr(config, "workerinput"):
+        reasons = Counter(map(reason_of, terminalreporter.stats.get("skipped", ())))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("".join(f"{count:5} {path.name}: {reason}\n" for reason, count in reasons.most_common()))

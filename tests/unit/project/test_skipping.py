@@ -1,0 +1,31 @@
+"""Skipped tests are summarised, and fail in continuous integration."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+from tests.releases import ROOT
+
+TESTS = """
+import pytest
+
+@pytest.mark.skip(reason="no helm: run make kube")
+def test_chart(): ...
+
+def test_scans():
+    pytest.skip("set FEDWARD_TEST_DATA")
+"""
+
+
+@pytest.mark.parametrize("strict", ["", "1"])
+def test_only_a_missing_prerequisite_fails_and_only_when_strict(tmp_path, strict):
+    shutil.copy(ROOT / "tests/conftest.py", tmp_path)
+    (tmp_path / "test_two.py").write_text(TESTS)
+    environment = os.environ | {"FEDWARD_TEST_STRICT": strict, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done = subprocess.run([sys.executable, "-m", "pytest", "--skipped=unit"], cwd=tmp_path, env=environment)
+    summary = (tmp_path / "unit").read_text()
+    assert done.returncode == (1 if strict else 0)
+    assert "1 unit: set FEDWARD_TEST_DATA" in summary
+    assert ("1 unit: no helm: run make kube" in summary) == (not strict)
