@@ -8,7 +8,7 @@ SKIPPED := .pytest_cache/skipped
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
+.PHONY: help setup demo test lint types imports unit process cluster installs kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -45,6 +45,8 @@ process: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -m process
 cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
+installs: setup ## install each extra in an empty environment; train and predict with the newest dependencies
+	@$(BIN)/pytest -q tests/installs.py
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
 	@$(BIN)/python -m tests.kube.build
 

@@ -1,0 +1,97 @@
+"""`make installs`: install each extra into an empty environment outside the checkout, and use it.
+
+It downloads the newest allowed dependencies, so pytest collects this file only when it is named. The git URL installs
+the last commit, the wheel the working tree.
+"""
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+import nibabel
+import numpy as np
+import pytest
+from tests.releases import ROOT
+from tests.unit.cli.scans import LABELS, write_site
+
+pytestmark = pytest.mark.timeout(3600)
+
+USES = {
+    "operator": ["fedward-operator --help", "python -c 'import fedward_operator.handlers'"],
+    "server": ["python -m fedward_server --help"],
+    "gateway": ["python -m fedward_node.gateway --help"],
+    "tracking": ["python -c 'from mlflow import MlflowClient'"],
+    "tracker": ["python -c 'import fedward_cli.tracking.__main__, fedward_cli.tracking.mlflow_run'"],
+    "imaging": ["python -c 'import fedward_imaging.survey, fedward_imaging.io.writing'"],
+    "node": ["python -m fedward_node.trainer inspect --data north --report counts.json"],
+    "phantom": ["python -c 'import fedward_cli.phantom'"],
+    "cli": ["fedward data check north", "fedward plan --site north=north", "kubectl-fedward --version"],
+    "all": ["fedward phantom phantom --sites 1 --size 16"],
+}
+
+
+@pytest.fixture(scope="module")
+def sources(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("wheel")
+    subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", folder], cwd=ROOT, check=True)
+    return {"wheel": next(folder.glob("*.whl")).as_uri(), "git": f"git+{ROOT.as_uri()}"}
+
+
+@pytest.fixture
+def shell(tmp_path):
+    """Run a command in a new environment that has nothing but uv."""
+    venv = tmp_path / "venv"
+    uv = Path(sys.executable).with_name("uv")
+    subprocess.run([uv, "venv", "--quiet", "--python", sys.executable, venv], cwd=tmp_path, check=True)
+    (venv / "bin/uv").symlink_to(uv)
+    environment = os.environ | {"VIRTUAL_ENV": str(venv), "PYTHONPATH": ""}
+    write_site(tmp_path / "north")
+
+    def run(line, code=0):
+        program, *arguments = shlex.split(line)
+        command = [venv / "bin" / program, *arguments]
+        done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+        assert done.returncode == code, done.stdout + done.stderr
+        return done
+
+    yield run
+    shutil.rmtree(venv)  # gigabytes
+
+
+def test_every_extra_is_tried():
+    extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
+    assert USES.keys() == extras.keys() - {"dev"}
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+@pytest.mark.parametrize("extra", USES)
+def test_an_extra_works_by_itself(extra, source, sources, shell):
+    shell(f"uv pip install 'fedward[{extra}] @ {sources[source]}'")
+    for line in USES[extra]:
+        shell(line)
+
+
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_the_command_in_an_error_installs_what_is_missing(source, sources, shell):
+    shell(f"uv pip install 'fedward @ {sources[source]}'")
+    (line,) = shell("fedward data check north", code=1).stderr.splitlines()
+    shell(line.partition("install it with: ")[2])
+    shell("fedward data check north")
+
+
+def test_the_newest_dependencies_train_and_predict(sources, shell, tmp_path):
+    shell(f"uv pip install --upgrade 'fedward[all] @ {sources['wheel']}'")
+    print(shell("uv pip freeze").stdout)
+    write_site(tmp_path / "new", ["fay"])
+
+    shell("fedward run --site north=north --rounds 2 --set training.localSteps=60 --out run")
+    shell("fedward predict run new/imagesTr --out labels")
+
+    truth = nibabel.load(tmp_path / "new/labelsTr/fay.nii.gz").get_fdata()
+    predicted = nibabel.load(tmp_path / "labels/fay.nii.gz").get_fdata()
+    for value in (0, *LABELS.values()):
+        assert np.mean(predicted[truth == value] == value) > 0.8
