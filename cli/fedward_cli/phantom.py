@@ -9,7 +9,8 @@ from __future__ import annotations
 import gzip
 import importlib.util
 import json
-from collections.abc import Iterator, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -27,6 +28,8 @@ Volume = NDArray[np.floating]
 
 FIELD_MM = 190.0
 """Edge of the imaged cube, which contains the brain."""
+BRAIN_MM = (150.0, 186.0, 155.0)
+"""The box that a volume with unequal edges must cover."""
 BRAIN_CENTRE_MM = (0.5, -17.0, 5.0)
 """In MNI coordinates."""
 
@@ -54,6 +57,23 @@ Please cite Fonov et al., NeuroImage 54(1), 2011. Tumours, contrasts and scanner
 
 
 @dataclass(frozen=True, slots=True)
+class _Naming:
+    """The names of a BraTS release's cases and files, and its label of enhancing tumour."""
+
+    case: str
+    endings: Mapping[str, str]
+    enhancing: int
+
+
+_NAMINGS = {
+    "brats2023": _Naming("BraTS-GLI-{:05}-000", {kind: f"-{kind}" for kind in ("seg", *CONTRASTS)}, ENHANCING),
+    "brats2021": _Naming(
+        "BraTS2021_{:05}", {"seg": "_seg", "t1n": "_t1", "t1c": "_t1ce", "t2w": "_t2", "t2f": "_flair"}, 4
+    ),
+}
+
+
+@dataclass(frozen=True, slots=True)
 class Site:
     """A hospital with its numbers of (high-grade, low-grade) patients.
 
@@ -76,21 +96,63 @@ SITES = (
 )
 """The smaller a site, the fewer high-grade tumours and the poorer the scanner."""
 
+_TABLE = (
+    ((65, 12), (11, 2)),
+    ((29, 3), (5, 1)),
+    ((12, 18), (2, 3)),
+    ((18, 2), (4, 0)),
+    ((10, 8), (2, 1)),
+    ((12, 1), (2, 0)),
+    ((8, 3), (1, 1)),
+    ((4, 7), (1, 1)),
+    ((8, 1), (2, 0)),
+    ((4, 3), (0, 1)),
+    ((3, 3), (0, 1)),
+    ((4, 1), (1, 0)),
+    ((2, 1), (0, 1)),
+)
+TABLE_SITES = tuple(
+    Site(f"site-{number:02}", training, validation, blur=0.3 * (number % 4), noise=0.04 + 0.02 * (number % 5))
+    for number, (training, validation) in enumerate(_TABLE, 1)
+)
+"""Thirteen sites with the numbers of training cases of Li et al. (2019)."""
 
-def write_sites(out: Path, sites: Sequence[Site], size: int) -> Iterator[str]:
+
+def parse_size(text: str) -> int | tuple[int, ...]:
+    """Read "32" or "240x240x155".
+
+    Raises:
+        InputError: it is neither, or out of range.
+    """
+    is_well_formed = re.fullmatch(r"\d{1,4}(x\d{1,4}x\d{1,4})?", text.lower())
+    edges = tuple(map(int, text.lower().split("x"))) if is_well_formed else ()
+    if not edges or min(edges) < 16 or max(edges) > 512:
+        raise InputError(f"--size {text}: give one number or three from 16 to 512, such as 32 or 240x240x155")
+    return edges[0] if len(set(edges)) == 1 else edges
+
+
+def write_sites(
+    out: Path, sites: Sequence[Site], size: int | tuple[int, ...], seed: int = 0, layout: str = "brats2023"
+) -> Iterator[str]:
     """Write a folder for each site, and return the name of each patient when it is written.
 
     Args:
         out: a new folder; nothing is written if it has the same data already.
         sites: the hospitals.
-        size: edge of the volumes in voxels.
+        size: edge of the volumes in voxels, or all three.
+        seed: the same seed gives the same bytes.
+        layout: brats2023 or brats2021.
 
     Raises:
         InputError: the folder contains other data.
     """
-    options = json.dumps({"sites": [site.name for site in sites], "size": size})
-    complete = out / "phantom.json"
-    if complete.exists() and complete.read_text() == options:
+    if layout not in _NAMINGS:
+        raise InputError(f"--format {layout}: must be {' or '.join(_NAMINGS)}")
+    naming = _NAMINGS[layout]
+    shape = (size, size, size) if isinstance(size, int) else size
+    edge = size if isinstance(size, int) else int(FIELD_MM / np.divide(BRAIN_MM, shape).max())
+    options = {"sites": [site.name for site in sites], "shape": list(shape), "seed": seed, "format": layout}
+    if _has_phantom(out, options):
         return
     if out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise InputError(f"{out}: contains other or incomplete data; name another folder or delete it")
@@ -98,18 +160,30 @@ def write_sites(out: Path, sites: Sequence[Site], size: int) -> Iterator[str]:
         split: dict[str, list[str]] = {}
         for part, first, (high, low) in (("training", 1, site.training), ("validation", 501, site.validation)):
             numbers = range(1000 * number + first, 1000 * number + first + high + low)
-            split[part] = [f"BraTS-GLI-{each:05}-000" for each in numbers]
+            split[part] = [naming.case.format(each) for each in numbers]
             for index, name in enumerate(split[part]):
-                rng = np.random.default_rng(numbers[index])
-                tissues = warp_atlas(size, rng)
+                rng = np.random.default_rng([numbers[index], seed])
+                tissues = warp_atlas(edge, rng)
                 labels = grow_tumour(tissues, rng, is_high_grade=index < high)
-                volumes = {"seg": labels, **scan(tissues, labels, site, np.random.default_rng(number), rng)}
+                volumes = scan(tissues, labels, site, np.random.default_rng([number, seed]), rng)
+                volumes["seg"] = np.where(labels == ENHANCING, np.uint8(naming.enhancing), labels)
                 for kind, volume in volumes.items():
-                    _write_volume(out / site.name / name / f"{name}-{kind}.nii.gz", volume)
+                    _write_volume(out / site.name / name / f"{name}{naming.endings[kind]}.nii.gz", volume, shape)
                 yield name
         (out / site.name / "README.md").write_text(_README, encoding="utf-8")
         (out / site.name / "split.json").write_text(json.dumps(split, indent=2) + "\n")
-    complete.write_text(options)
+    (out / "phantom.json").write_text(json.dumps(options))
+
+
+def _has_phantom(out: Path, options: Mapping[str, Any]) -> bool:
+    """Return whether a folder has the complete data of these options, written by any release."""
+    try:
+        stored = json.loads((out / "phantom.json").read_text())
+        stored = {"shape": [stored.get("size")] * 3, "seed": 0, "format": "brats2023", **stored}
+    except (OSError, ValueError, AttributeError):
+        return False
+    is_complete = all((out / site / "split.json").exists() for site in options["sites"])
+    return is_complete and all(stored.get(name) == value for name, value in options.items())
 
 
 def warp_atlas(size: int, rng: np.random.Generator) -> Volume:
@@ -185,8 +259,13 @@ def scan(
     return images
 
 
-def _write_volume(path: Path, values: NDArray[Any]) -> None:
-    spacing = FIELD_MM / values.shape[0]
+def _write_volume(path: Path, cube: NDArray[Any], shape: Sequence[int]) -> None:
+    """Write a cube, padded or cropped around its centre to a shape."""
+    edge = cube.shape[0]
+    spacing = FIELD_MM / edge
+    padded = np.pad(cube, [(max(0, length - edge + 1) // 2,) * 2 for length in shape])
+    starts = (np.array(padded.shape) - shape) // 2
+    values = padded[tuple(slice(start, start + length) for start, length in zip(starts, shape, strict=True))]
     image = nibabel.nifti1.Nifti1Image(values, np.diag([spacing, spacing, spacing, 1]))  # type: ignore[no-untyped-call]
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(gzip.compress(image.to_bytes(), 3, mtime=0))  # a time would make each run differ

@@ -65,3 +65,12 @@ def test_complete_data_are_kept_and_other_data_never_mixed_with_it(made, tmp_pat
     (tmp_path / "scan.nii.gz").touch()
     with pytest.raises(InputError, match="contains other or incomplete data"):
         list(write_sites(tmp_path, SITES, SIZE))
+
+
+def test_seed_size_and_format_can_be_chosen(made, tmp_path):
+    name = next(write_sites(tmp_path / "seed", SITES, SIZE, seed=1))
+    assert digests(tmp_path / "seed/north" / name) != digests(made / "north" / name)
+
+    next(write_sites(tmp_path / "old", SITES, (24, 21, 16), layout="brats2021"))
+    labels = np.asarray(nibabel.load(tmp_path / "old/north/BraTS2021_01001/BraTS2021_01001_seg.nii.gz").dataobj)
+    assert (labels.shape, labels.max()) == ((24, 21, 16), 4)
