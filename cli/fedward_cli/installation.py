@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
+from collections.abc import Container
 from importlib.util import find_spec
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -20,14 +21,14 @@ _MODULES = {
 }
 
 
-def require(extra: str, purpose: str) -> None:
-    """Check that an extra is installed, without importing it.
+def require(extra: str, purpose: str, only: Container[str] | None = None) -> None:
+    """Check that an extra is installed, or `only` these of its modules, without importing anything.
 
     Raises:
         InputError: with the command that installs it.
     """
     for module in _MODULES[extra]:
-        if find_spec(module) is None:
+        if (only is None or module in only) and find_spec(module) is None:
             raise InputError(f"{purpose} needs {module}; install it with: {install_command(extra)}")
 
 

@@ -17,10 +17,12 @@ from pydantic import BaseModel, ValidationError
 
 from fedward_cli import yaml_text
 from fedward_cli.errors import InputError
+from fedward_cli.local.site_data import SiteData
 from fedward_cli.new_job import new_job, site_documents
+from fedward_cli.results import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob
-from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, show_path
+from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
 from fedward_protocol.plan import Plan
@@ -42,6 +44,8 @@ class JobFile:
         policies: by name of the site; empty in a file for a hub.
         code: the files of the model's ConfigMap; None if the job names none, or the file does not contain it.
         documents: the file as plain data, after overrides.
+        configuration: how `model.auto` was replaced, if it was.
+        site_data: the survey that this took; None if the data were not read yet.
     """
 
     path: Path
@@ -50,6 +54,15 @@ class JobFile:
     policies: Mapping[str, SitePolicy]
     code: Mapping[str, str] | None
     documents: tuple[dict[str, Any], ...]
+    configuration: Configuration | None = None
+    site_data: SiteData | None = None
+
+    @property
+    def needs_hub(self) -> bool:
+        """Whether the plan depends on statistics, sites or code that only a hub has."""
+        model = self.job.spec.model
+        lacks_code = model.config_map is not None and self.code is None
+        return not self.policies and (model.auto is not None or not self.sites or lacks_code)
 
     @property
     def weights(self) -> Path | None:
@@ -86,6 +99,21 @@ class JobFile:
             raise InputError(f"{self.path}: SitePolicy {site}: spec.datasets needs {name} with a volume.hostPath")
         return (self.path.parent / dataset.volume.host_path.path).resolve()
 
+    def data_folders(self) -> dict[str, Path]:
+        """Return the folder of each site that takes part.
+
+        Raises:
+            InputError: a site or its folder is missing.
+        """
+        try:
+            sites = selected_sites(self.job, {site.metadata.name: site.metadata.labels for site in self.sites})
+        except UnresolvableError as error:
+            raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
+        folders = {site: self.data_folder(site) for site in sites}
+        if missing := [site for site, folder in folders.items() if not folder.is_dir()]:
+            raise InputError(*(f"{self.path}: {site} has no folder {folders[site]}" for site in missing))
+        return folders
+
     def check_local(self) -> JobFile:
         """Check what a run on this machine needs beyond a valid plan, except that the folders exist; return self.
 
@@ -118,6 +146,8 @@ def load_job(
     overrides: Sequence[str] = (),
     folders: Mapping[str, Path] = MappingProxyType({}),
     arguments: Sequence[str] = (),
+    *,
+    spec: Mapping[str, Any] | None = None,
 ) -> JobFile:
     """Read a job's file, or build the job of a training program, a bundle or data alone.
 
@@ -126,13 +156,14 @@ def load_job(
         overrides: changes of the job's spec, such as `rounds.count=5`.
         folders: the data of each site, in place of the sites in the file.
         arguments: arguments of the training program.
+        spec: of a job without a source, as for `new_job`.
 
     Raises:
         InputError: with everything that is wrong.
     """
     path = source or Path("--site")
     if source is None or source.suffix == ".py" or source.is_dir():
-        documents = new_job(source, folders, arguments)
+        documents = new_job(source, folders, arguments, spec)
     elif arguments:
         raise InputError(f"{source}: takes no arguments, but got {' '.join(arguments)}")
     else:
@@ -145,7 +176,7 @@ def load_job(
         overrides = [f"sites={json.dumps({'names': sorted(folders)})}", *overrides]
     for override in overrides:
         _apply_override(jobs[0], override)
-    if isinstance(spec := jobs[0].get("spec"), dict) and spec.get("sites") == {}:
+    if isinstance(changed := jobs[0].get("spec"), dict) and changed.get("sites") == {}:
         raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
     found = _validate(path, documents)
     job = next(each for each in found if isinstance(each, FederatedJob))
@@ -154,7 +185,7 @@ def load_job(
         added = list(site_documents(folders, job.spec.data.dataset))
         documents, found = documents + added, found + _validate(path, added)
     sites, policies = _by_name(path, FederatedSite, found), _by_name(path, SitePolicy, found)
-    if not policies and not sites:  # for a hub, which knows whether it has these sites
+    if not sites:  # a hub checks that it has them, a local run that each has a policy
         sites = {name: _site(name) for name in job.spec.sites.names or ()}
     config_maps = _by_name(path, ConfigMap, found)
     loaded = JobFile(path, job, tuple(sites.values()), policies, _code(path, job, config_maps), tuple(documents))

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ast
-import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +16,7 @@ from fedward_protocol.plan import metric_name
 from fedward_protocol.reasons import RefusedError
 
 DEFAULT_ROUNDS = 5
+SOURCELESS_NAME = "segmentation"
 
 
 def parse_sites(options: Sequence[str]) -> dict[str, Path]:
@@ -40,13 +41,16 @@ def parse_sites(options: Sequence[str]) -> dict[str, Path]:
     return folders
 
 
-def new_job(source: Path | None, folders: Mapping[str, Path], arguments: Sequence[str]) -> list[dict[str, Any]]:
+def new_job(
+    source: Path | None, folders: Mapping[str, Path], arguments: Sequence[str], spec: Mapping[str, Any] | None = None
+) -> list[dict[str, Any]]:
     """Return the FederatedJob, and the ConfigMap with its code if it has any.
 
     Args:
         source: a `.py` file, or the folder of a MONAI bundle; None for the built-in segmentation task.
         folders: the data of each site.
         arguments: arguments of the training program.
+        spec: of a job without a source; by default, the first site's channels and labels and nothing else.
 
     Raises:
         InputError: the source is missing, or is no training program or bundle.
@@ -54,7 +58,7 @@ def new_job(source: Path | None, folders: Mapping[str, Path], arguments: Sequenc
     if source is None:
         if not folders:
             raise InputError("name a job file, a training program or a bundle, or the data with --site NAME=DIR")
-        return [_job("segmentation", {"network": {}}, _data_of(next(iter(folders.values()))))]
+        return [_job(SOURCELESS_NAME, spec or plain_spec(_data_of(next(iter(folders.values())))))]
     path = source.resolve()
     stem = path.parent.name if path.stem == "train" else path.stem  # else most jobs would have the same name
     name = re.sub(r"[^a-z0-9]+", "-", stem.lower()).strip("-")[:50] or "job"
@@ -72,7 +76,7 @@ def new_job(source: Path | None, folders: Mapping[str, Path], arguments: Sequenc
         files = _program_files(source)
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
-        _job(name, model, {"dataset": "data", "format": "files"}),
+        _job(name, plain_spec({"format": "files"}) | {"model": model}),
     ]
 
 
@@ -85,30 +89,31 @@ def site_documents(folders: Mapping[str, Path], dataset: str) -> Iterator[dict[s
         yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets}}
 
 
-def _job(name: str, model: dict[str, Any], data: dict[str, Any]) -> dict[str, Any]:
-    spec = {"model": model, "data": data, "sites": {}, "rounds": {"count": DEFAULT_ROUNDS}}
+def plain_spec(data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the spec of the built-in task with nothing but defaults and these fields of `data`."""
+    return {"model": {"network": {}}, "data": {"dataset": "data", **data}, "rounds": {"count": DEFAULT_ROUNDS}}
+
+
+def _job(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
+    spec = {**deepcopy(spec), "sites": {}}
     return {"apiVersion": API_VERSION, "kind": "FederatedJob", "metadata": {"name": name}, "spec": spec}
 
 
 def _data_of(folder: Path) -> dict[str, Any]:
-    """Read channels and labels from dataset.json, in the format of Decathlon or nnU-Net; without one it is BraTS."""
-    file = folder / "dataset.json"
-    if not file.exists():
-        return {"dataset": "data"}
+    """Return the channels of a data set, and a region for each label; without a dataset.json it is BraTS."""
+    from fedward_imaging.datasets.layouts import find_cases
+
+    if not (folder / "dataset.json").exists():
+        return {}
     try:
-        found = json.loads(file.read_text(encoding="utf-8"))
-        channels = found.get("channel_names") or found["modality"]
-        regions: dict[str, list[str]] = {}
-        for label, value in found["labels"].items():
-            if isinstance(value, str) and label.isdecimal():  # nnU-Net maps names to values, Decathlon values to names
-                label, value = value, label
-            if value not in (0, "0") and label.lower() not in ("background", "ignore"):
-                region = metric_name(label)[:28]  # without letters of other scripts, so two can be the same
-                regions[f"{region}_{len(regions) + 1}" if region in regions else region] = [label]
-        names = [channels[key] for key in sorted(channels, key=int)]
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
-        raise InputError(f"{file}: has no valid channels and labels: {error!r}") from error
-    return {"dataset": "data", "modalities": names, "regions": regions}
+        found = find_cases(folder)
+    except RefusedError as error:
+        raise InputError(f"{folder}: {error.detail}") from error
+    regions: dict[str, list[str]] = {}
+    for label in found.label_values:
+        region = metric_name(label)[:28]  # without letters of other scripts, so two can be the same
+        regions[f"{region}_{len(regions) + 1}" if region in regions else region] = [label]
+    return {"modalities": list(found.channels), "regions": regions}
 
 
 def _program_files(program: Path) -> dict[str, str]:

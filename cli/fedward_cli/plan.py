@@ -1,9 +1,11 @@
-"""`fedward plan`: check a job without any data, and print what would run."""
+"""`fedward plan`: check a job, and print what would run."""
 
 from __future__ import annotations
 
 import subprocess
+import sys
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -12,8 +14,10 @@ from pydantic.alias_generators import to_camel
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local.machine import VISIBLE_GPUS
-from fedward_cli.local.processes import TRAINER, environment
+from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
 from fedward_cli.yaml_text import dump_all
+from fedward_operator.api import deprecated
+from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import TERMINATION_LOG
 
@@ -27,11 +31,17 @@ _NOT_FOR_BUNDLES = {
 def plan_document(job: JobFile) -> str:
     """Return the resolved plan as YAML, and for a local run each site's data, filters and privacy budget.
 
+    The choices of an automatic job come last. Of a job that only a hub can resolve, the spec is shown.
+
     Raises:
         InputError: the job cannot run, or its program cannot create the first model.
     """
+    if job.needs_hub:
+        spec = job.job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
+        return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
-    create_first_model(plan, job.path)
+    if not _missing_packages(job):
+        create_first_model(plan, job.path)
     exclude = _NOT_FOR_BUNDLES if plan.model.bundle else None
     shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True, exclude=exclude)
     for source in ("script", "bundle"):
@@ -39,14 +49,36 @@ def plan_document(job: JobFile) -> str:
             shown["model"][source]["files"] = sorted(shown["model"][source]["files"])
     document: dict[str, Any] = {"plan": shown}
     if job.policies:
-        document["sites"] = {site: _site(job, plan, site) for site in plan.sites}
+        document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
+    if job.configuration:
+        document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
     return dump_all([document])
+
+
+def caveats(job: JobFile) -> Iterator[str]:
+    """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
+    if job.site_data:
+        yield from (f"warning: {finding}" for finding in job.site_data.unsolved(job.job.spec.training))
+    yield from (f"note: {note}" for note in notes(job))
+    if job.needs_hub:
+        yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"
+    elif missing := _missing_packages(job):
+        yield f"note: the model was not checked: {missing}"
+
+
+def _missing_packages(job: JobFile) -> str | None:
+    try:
+        check_trainer_installed(job.job.spec.model, job.code)
+    except InputError as error:
+        return str(error)
+    return None
 
 
 def notes(job: JobFile) -> list[str]:
     """Return the fields that have no effect, and for a file without data what only the hub can check."""
     spec = job.job.spec
-    found = []
+    found = [line for document in job.documents for line in deprecated.warnings(document)]
+    found += _scores_left_out(spec)
     for section, names in _NOT_FOR_BUNDLES.items() if spec.model.bundle else ():
         ignored = sorted(map(to_camel, names & getattr(spec, section).model_fields_set))
         found += [f"spec.{section}.{name} has no effect; the bundle's configuration decides" for name in ignored]
@@ -59,6 +91,19 @@ def notes(job: JobFile) -> list[str]:
         return found + [f"a local run ignores spec.{name}" for name in _FOR_CLUSTERS if name in spec.model_fields_set]
     hub = f"sites, data and privacy budgets are checked by the hub: kubectl apply --dry-run=server -f {job.path}"
     return [*found, hub]
+
+
+def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
+    if spec.model.network is None or spec.model.auto or not spec.data.regions:
+        return
+    from fedward_imaging.evaluation.scores import metric_names
+
+    scores = len(metric_names(list(spec.data.regions), sys.maxsize))
+    if scores > spec.evaluation.most_metrics:
+        yield (
+            f"{len(spec.data.regions)} regions have {scores} scores, and a site may report "
+            f"{spec.evaluation.most_metrics}; to get them all, set evaluation.maxMetrics to {scores}"
+        )
 
 
 def create_first_model(plan: Plan, source: Path) -> None:
@@ -84,7 +129,8 @@ def create_first_model(plan: Plan, source: Path) -> None:
             raise InputError(f"{source}: spec.model: {detail or done.stdout[-2000:]}")
 
 
-def _site(job: JobFile, plan: Plan, site: str) -> dict[str, Any]:
+def site_settings(job: JobFile, plan: Plan, site: str) -> dict[str, Any]:
+    """Return a site's folder, all filters that run there, and its privacy budget."""
     privacy = job.policies[site].spec.privacy
     filters = [
         each.model_dump(mode="json", by_alias=True) for each in (*plan.privacy.filters, *privacy.required_filters)

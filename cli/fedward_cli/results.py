@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, TypeVar
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, ValidationError
 from pydantic.alias_generators import to_camel
 
-from fedward_cli.errors import damaged
+from fedward_cli.errors import InputError, damaged
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import MOST_ROUNDS, Name
 
@@ -77,6 +77,7 @@ class Release(Record):
     spent_epsilon: Amount = 0.0
     meaningful: bool = False
     """Whether epsilon is small enough to protect anyone."""
+    nbytes_in: Count = 0
 
 
 class Seconds(Record):
@@ -160,6 +161,7 @@ class ModelRecord(Record):
     round: Number
     digest: str
     """SHA-256 of the safetensors file, hexadecimal."""
+    nbytes: Count = 0
     parameters: Count = 0
 
 
@@ -167,6 +169,8 @@ class Network(Record):
     """What was trained, from the plan."""
 
     name: str = ""
+    local_epochs: Count = 0
+    modalities: tuple[str, ...] = ()
     aggregation: str = ""
     is_secure: bool = False
     """Whether the hub could read only the sum of the updates."""
@@ -187,6 +191,7 @@ class Segmentation(Record):
 class Result(Record):
     """`result.json`."""
 
+    schema_version: int = 1
     state: Literal["Running", "Completed", "Failed", "Stopped"]
     name: str
     namespace: str = ""
@@ -195,6 +200,8 @@ class Result(Record):
     segmentation: Segmentation | None = None
     seed: Count = 0
     attempt: AttemptNumber = 1
+    fetched: bool = False
+    """Whether the job ran on a cluster."""
     software: str = ""
     plan_digest: str = ""
     started_at: Moment
@@ -210,6 +217,9 @@ class Result(Record):
     metrics: dict[str, Value] = {}
     """Means over sites, of the delivered model."""
     sites: tuple[SiteResult, ...] = ()
+    nbytes_up: Count = 0
+    nbytes_down: Count = 0
+    aggregate_seconds: Duration = 0.0
     failure: Problem | None = None
     problems: tuple[Problem, ...] = ()
 
@@ -298,7 +308,10 @@ def parse(kind: type[_Kind], text: bytes, where: str) -> _Kind:
 
 def read_result(out: Path) -> Result:
     """Read `result.json`; raises FileNotFoundError, or InputError if it is damaged."""
-    return parse(Result, (out / RESULT).read_bytes(), str(out / RESULT))
+    result = parse(Result, (out / RESULT).read_bytes(), str(out / RESULT))
+    if result.schema_version > 1:
+        raise InputError(f"{out / RESULT}: a newer release wrote it (version {result.schema_version}); upgrade Fedward")
+    return result
 
 
 def read_rounds(out: Path) -> tuple[RoundRecord, ...]:

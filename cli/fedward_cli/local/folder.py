@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError, damaged
-from fedward_cli.results import AttemptNumber, Record, parse
+from fedward_cli.results import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 
@@ -172,7 +172,8 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
         plan = job.plan(before.job.uid)
         if plan != before:
-            old, new = plan_fields(before), plan_fields(plan)
+            old = plan_fields(before.model_copy(update={"job": before.job}))  # with the defaults of newer fields
+            new = plan_fields(plan)
             changed = sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
             raise InputError(
                 f"{folder.out}: contains a run of another plan; choose another --out, or restore the job:",
@@ -184,6 +185,10 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
         if job.weights is not None:
             folder.weights.unlink(missing_ok=True)
             folder.weights.symlink_to(job.weights)
+        # Before the plan: a plan without it counts as that of a job that was not automatic.
+        (folder.out / CONFIGURATION).unlink(missing_ok=True)
+        if job.configuration:
+            write_record(folder.out / CONFIGURATION, job.configuration)
         write_file(folder.plan, plan.canonical())
     data = {site: str(job.data_folder(site)) for site in plan.sites}
     if last is not None and last.data not in (None, data):

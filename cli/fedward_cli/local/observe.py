@@ -203,6 +203,7 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
             delta=_within(release.delta, LARGEST),
             spent_epsilon=_within(release.spent_epsilon, LARGEST),
             meaningful=release.meaningful,
+            nbytes_in=release.nbytes_in,
         )
         if part.samples
         else None,

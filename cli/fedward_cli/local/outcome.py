@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Literal
 
 from fedward_cli.local.folder import Attempt, Folder
+from fedward_cli.local.label_values import read_label_values
 from fedward_cli.local.monai_bundle import bundle_files
 from fedward_cli.local.observe import History
 from fedward_cli.results import (
@@ -76,6 +77,8 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         federation=plan.federation,
         network=Network(
             name=network.name if network else "MONAI bundle" if plan.model.bundle else "",
+            local_epochs=plan.training.local_epochs,
+            modalities=plan.data.modalities if network else (),
             aggregation=plan.aggregation.algorithm,
             is_secure=plan.aggregation.is_secure,
             filters=tuple(each.name for each in plan.privacy.filters),
@@ -93,11 +96,16 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         ended_early=status.ended_early,
         metric=plan.evaluation.metric,
         direction=plan.evaluation.direction,
-        model=ModelRecord(round=model.round, digest=model.digest.hex(), parameters=ending.parameters)
+        model=ModelRecord(
+            round=model.round, digest=model.digest.hex(), nbytes=model.nbytes, parameters=ending.parameters
+        )
         if model
         else None,
         metrics=mean_over_sites({site.name: site.metrics for site in sites}),
         sites=sites,
+        nbytes_up=sum(site.nbytes_up for site in sites),
+        nbytes_down=sum(site.nbytes_down for site in sites),
+        aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
         failure=ending.failure,
         problems=(*missing, *ending.problems, *unmeasured),
     )
@@ -168,7 +176,7 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     if plan.model.script:
         _write_files(folder.out / "program", plan.model.script.paths())
     else:
-        _write_files(folder.bundle, bundle_files(plan))
+        _write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
         copy = folder.bundle / "models" / "model.safetensors"
         copy.parent.mkdir(exist_ok=True)
         copy.unlink(missing_ok=True)
@@ -222,5 +230,6 @@ def write_ended_job(
     parameters = deliver(folder, plan, status, model) if model else 0
     ending = replace(ending, failure=failure, parameters=parameters)
     started_at = started_at or ending.finished_at or datetime.now(UTC)
-    write_record(folder.out / RESULT, result_of(Attempt(plan, attempt), history, started_at, ending))
+    result = result_of(Attempt(plan, attempt), history, started_at, ending)
+    write_record(folder.out / RESULT, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)

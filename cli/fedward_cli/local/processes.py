@@ -19,8 +19,10 @@ from types import TracebackType
 from typing import IO, cast
 
 from fedward import forkserver
+from fedward_cli.installation import require
 from fedward_cli.local import machine, reaper
 from fedward_cli.local.folder import Attempt, Folder
+from fedward_operator.api.job import ModelSource
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import TERMINATION_LOG
@@ -127,6 +129,16 @@ class Commands:
         if self._forkserver is not None:
             variables[forkserver.VARIABLE] = str(self._forkserver)
         return Command(name, (*TRAINER, *arguments), self._folder.log(name), variables)
+
+
+def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) -> None:
+    """Raise InputError if a job needs torch or MONAI, and they are missing."""
+    if model.script is None:
+        require("node", "training")
+    else:
+        # Indented imports may be optional.
+        entry = (code or {}).get(model.script.entry, "")
+        require("node", model.script.entry, only=re.findall(r"^(?:import|from) (\w+)", entry, re.MULTILINE))
 
 
 def preloaded(plan: Plan) -> list[str]:

@@ -8,26 +8,42 @@ import os
 import re
 import signal
 import tempfile
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from fedward_cli.automatic import configure_job
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local import extras
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.folder import Attempt, Folder, begin, locked
+from fedward_cli.local.label_values import write_label_values
+from fedward_cli.local.machine import disk_shortage
 from fedward_cli.local.observe import History, observe
 from fedward_cli.local.outcome import Ending, deliver, result_of
-from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor
+from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
+from fedward_cli.local.site_data import survey_sites
 from fedward_cli.local.tracker import check_installed, tracked
 from fedward_cli.progress import of_status
-from fedward_cli.results import BASELINES, RESULT, Problem, Result, read_closed, read_result, write_record
+from fedward_cli.results import (
+    BASELINES,
+    RESULT,
+    WARNINGS,
+    Problem,
+    Result,
+    Warnings,
+    read_closed,
+    read_result,
+    write_record,
+)
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.view import View
 from fedward_protocol import logs
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -39,6 +55,7 @@ _ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED
 """With these the aggregator dismisses sites that did nothing wrong."""
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
+_DISK_POLL_S = 2.0
 
 _Task = asyncio.Task[int]
 
@@ -50,6 +67,7 @@ def run_local(
     view: View | None = None,
     baselines: bool = False,
     report: bool = False,
+    on_metrics: Callable[[Iterable[str]], None] = lambda _: None,
 ) -> Result:
     """Run a job, or resume one that was stopped, and return how it ended.
 
@@ -61,26 +79,41 @@ def run_local(
         view: shows the progress.
         baselines: also train on each site alone, and on all data pooled.
         report: also write example slices and the report.
+        on_metrics: called with the addresses at which the processes serve their metrics.
 
     Raises:
         InputError: the job cannot run, the folder is in use or contains another plan, or a setting is invalid.
     """
     if wrong := logs.invalid_settings(os.environ):
         raise InputError(*wrong)
-    folders = {site: job.data_folder(site) for site in job.check_local().plan().sites}
-    if missing := [f"{job.path}: {site} has no folder {path}" for site, path in folders.items() if not path.is_dir()]:
-        raise InputError(*missing)
+    check_trainer_installed(job.job.spec.model, job.code)
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()
     try:
+        job = configure_job(job, view.say, out).check_local()
+        job.data_folders()
         with ExitStack() as after, locked(folder):
             before = _completed_before(folder)
             attempt = begin(folder, job, again=before is None)
+            is_reviewed = before is not None and (folder.out / WARNINGS).exists()
+            if attempt.plan.model.is_built_in and not is_reviewed:
+                _review_data(folder, job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = _Run(folder, job, attempt, view)
+            run = _Run(folder, job, attempt, view, on_metrics)
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))
     finally:
         view.close()
+
+
+def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
+    """Show and record the warnings about the sites' data, and record the values of its labels."""
+    found = job.site_data or survey_sites(job, say)
+    findings = found.unsolved(plan.training)
+    for finding in findings:
+        say(f"warning: {finding}")
+    write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
+    largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
+    write_label_values(folder.out, plan.data, map(job.data_folder, largest_first))
 
 
 def _completed_before(folder: Folder) -> Result | None:
@@ -99,6 +132,7 @@ class _Run:
     job: JobFile
     attempt: Attempt
     view: View
+    on_metrics: Callable[[Iterable[str]], None]
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     history: History = field(init=False)
     supervisor: Supervisor = field(init=False)
@@ -138,6 +172,10 @@ class _Run:
             rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
             again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
             say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(plan.sites)}")
+            if self.job.configuration and plan.model.network:
+                patch = " × ".join(map(str, plan.training.patch))
+                chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
+                say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
             self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric)
             self.tensorboard.write(self.history.records, read_closed(self.folder.out))
             result = await self._federate()
@@ -164,6 +202,7 @@ class _Run:
                 {site: ports.reserve() for site in plan.sites},
                 {name: ports.reserve() for name in ("aggregator", *(f"gateway-{site}" for site in plan.sites))},
             )
+            self.on_metrics(addresses.metrics.values())
             hub = issue_certificates(self.folder, plan, now)
             write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
             self._write(Ending("Running"))
@@ -172,10 +211,11 @@ class _Run:
             observer = asyncio.ensure_future(
                 observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
             )
+            disk = asyncio.ensure_future(self._watch_disk())
             try:
                 failure = await self._wait(tasks, observer)
             finally:
-                await _stop(observer, *tasks.values())
+                await _stop(disk, observer, *tasks.values())
                 await _stop(*forkserver)
         problems = tuple(self.lost.values())
         if failure:
@@ -183,6 +223,16 @@ class _Run:
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
+
+    async def _watch_disk(self) -> None:
+        """Report a full disk: the processes wait for space, and may not even be able to log that."""
+        was_full = False
+        while True:
+            shortage = disk_shortage(self.folder.out, self.history.status.latest.nbytes)
+            if shortage and not was_full:
+                self.view.say(f"warning: {shortage}")
+            was_full = shortage is not None
+            await asyncio.sleep(_DISK_POLL_S)
 
     def _start(self, commands: Commands) -> tuple[list[_Task], dict[str, _Task]]:
         """Start everything at once; each process waits for what it needs."""

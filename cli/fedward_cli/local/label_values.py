@@ -1,0 +1,35 @@
+"""`labels.json`: the values that `fedward predict` writes for a job without `data.labelValues`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+
+from pydantic import RootModel
+
+from fedward_cli.results import LABELS, parse
+from fedward_imaging.datasets.layouts import find_cases
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Data, LabelValue
+from fedward_protocol.reasons import RefusedError
+
+_LabelValues = RootModel[tuple[LabelValue, ...]]
+
+
+def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
+    """Write `labels.json` from the job, or else from the first data set that has all its regions."""
+    from fedward_imaging.prediction.label_values import values_in
+
+    for folder in folders:
+        try:
+            values = data.label_values or values_in(find_cases(folder, data.format), data)
+        except RefusedError:  # that site's trainer reports it
+            continue
+        write_file(out / LABELS, _LabelValues(values).model_dump_json(indent=2) + "\n")
+        return
+
+
+def read_label_values(out: Path) -> tuple[LabelValue, ...] | None:
+    """Read `labels.json`, if it exists."""
+    path = out / LABELS
+    return parse(_LabelValues, path.read_bytes(), str(path)).root if path.exists() else None
