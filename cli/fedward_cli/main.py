@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
+
+from fedward_cli.installation import explain_missing, install_command, require
 
 try:
     import typer
 except ImportError:
-    sys.exit("error: this command needs more packages: pip install 'fedward[cli]'")
+    sys.exit(f"error: this command needs typer; install it with: {install_command('cli')}")
 
 from fedward_cli import hub_commands
-from fedward_cli.errors import BAD_INPUT, FAILED, INTERRUPTED, InputError
+from fedward_cli.commands import data, predict
+from fedward_cli.deprecated import cluster as deprecated_cluster
+from fedward_cli.deprecated import local as deprecated
+from fedward_cli.deprecated.output import Format, Output, show
+from fedward_cli.errors import BAD_INPUT, FAILED, INTERRUPTED, InputError, printable
+from fedward_cli.options import Arguments, Effort, Job, Namespace, Overrides, Rounds, Sites, Source, is_folder
 
 # Everything else is imported where it is used, so that `fedward --help` is fast.
 if TYPE_CHECKING:
@@ -29,27 +37,6 @@ app = typer.Typer(
     "or a missing permission; 130 interrupted.",
 )
 audit = typer.Typer(no_args_is_help=True, help="Check what left a hospital.")
-
-Source = Annotated[
-    Path | None,
-    typer.Argument(
-        help="A job file (YAML), a training program (.py), or the folder of a MONAI bundle. "
-        "Default: the built-in segmentation task, configured by the first site's dataset.json."
-    ),
-]
-Arguments = Annotated[list[str] | None, typer.Argument(help="Arguments of the training program, after --.")]
-Sites = Annotated[
-    list[str] | None,
-    typer.Option("--site", metavar="NAME=DIR", help="A site and its data; replaces the sites in the job file."),
-]
-Rounds = Annotated[int | None, typer.Option(help="Number of rounds; the same as --set rounds.count.")]
-Overrides = Annotated[
-    list[str] | None,
-    typer.Option("--set", metavar="FIELD=VALUE", help="Change a field of the job's spec: --set rounds.count=5"),
-]
-Namespace = Annotated[
-    str | None, typer.Option("--namespace", "-n", help="Namespace of the FederatedJob; kubectl's default if left out.")
-]
 
 
 @app.callback(invoke_without_command=True)
@@ -83,27 +70,42 @@ def run(
     baselines: Annotated[
         bool, typer.Option("--baselines", help="Also train on each site alone, and on all data pooled.")
     ] = False,
+    effort: Effort = None,
+    metrics: deprecated.Metrics = None,
+    output: Output = Format.TEXT,
 ) -> None:
     """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
+
+    fedward run --site north=data/north --site south=data/south
 
     fedward run train.py --site north=data/north --site south=data/south --rounds 5
 
     Ctrl-C stops it; run the same command again to resume.
     """
-    job = _load(source, arguments, sites, rounds, overrides)
+    from fedward_cli.new_job import SOURCELESS_NAME
+
+    resumed = None if save else out or Path("runs", SOURCELESS_NAME)
+    job = _load(source, arguments, sites, rounds, overrides, effort, resumed)
     if save:
-        save.write_text(job.manifest(), encoding="utf-8")
-        folders = " ".join(f"--site {name}=DIR" for name in job.job.spec.sites.names or ("NAME",))
-        typer.echo(f"wrote {save}. Next:\n  fedward run {save} {folders}\n  kubectl apply -n NAMESPACE -f {save}")
+        from fedward_cli.automatic import configure_job
+        from fedward_cli.saving import save_job
+
+        typer.echo(save_job(configure_job(job, _warn), save))
         return
+    from fedward_cli.deprecated.metrics_page import MetricsPage
     from fedward_cli.local.run import run_local
     from fedward_cli.plan import notes
 
     for note in notes(job):
-        typer.echo(f"note: {note}", err=True)
+        _warn(f"note: {note}")
     folder = out or Path("runs") / job.job.metadata.name
-    result = run_local(job, folder, view=_view(), baselines=baselines, report=True)
-    raise typer.Exit(_summarise(result, folder))
+    view = _view(stderr=output is not Format.TEXT)
+    page = MetricsPage()
+    with ExitStack() as stack:
+        if metrics is not None:
+            view.say(f"metrics: {stack.enter_context(page.served(metrics))}")
+        result = run_local(job, folder, view=view, baselines=baselines, report=True, on_metrics=page.follow)
+    raise typer.Exit(_summarise(result, folder, output))
 
 
 def _load(
@@ -112,52 +114,49 @@ def _load(
     sites: list[str] | None,
     rounds: int | None,
     overrides: list[str] | None,
+    effort: str | None,
+    resumed: Path | None = None,
 ) -> JobFile:
+    from fedward_cli.automatic import sourceless_spec
     from fedward_cli.job_file import load_job
     from fedward_cli.new_job import parse_sites
 
     changes = [*([] if rounds is None else [f"rounds.count={rounds}"]), *(overrides or ())]
-    return load_job(source, changes, parse_sites(sites or ()), arguments or ())
+    folders = parse_sites(sites or ())
+    spec = None if source else sourceless_spec(resumed)
+    job = load_job(source, changes, folders, arguments or (), spec=spec)
+    if effort is None:
+        return job
+    if job.job.spec.model.auto is None:
+        raise InputError("--effort: applies to a new run without a source, or to a job with model.auto; leave it out")
+    return load_job(source, [*changes, f"model.auto.effort={effort}"], folders, spec=spec)
 
 
-def _view() -> View:
+def _warn(text: str) -> None:
+    typer.echo(printable(text), err=True)
+
+
+def _view(*, stderr: bool = False) -> View:
     from rich.console import Console
 
     from fedward_cli.view import Lines, LiveTable
 
-    console = Console()
-    return LiveTable(console) if console.is_terminal else Lines(lambda line: print(line, flush=True))  # noqa: T201
+    console = Console(stderr=stderr)
+    return LiveTable(console) if console.is_terminal else Lines(lambda line: typer.echo(line, err=stderr))
 
 
-def _summarise(result: Result, folder: Path) -> int:
+def _summarise(result: Result, folder: Path, output: Format) -> int:
     """Print how a run ended, and return the exit code."""
-    from fedward_cli.results import shown_metric
-    from fedward_protocol.reasons import Reason
+    from fedward_cli import summary
 
-    if result.state == "Stopped":
-        typer.echo("stopped; run the same command again to resume", err=True)
-        return INTERRUPTED
-    if result.state == "Failed":
-        why = f": {result.failure.reason} {result.failure.detail}" if result.failure else ""
-        typer.echo(f"error: the job failed{why}", err=True)
-        for each in result.problems:
-            if each.reason != Reason.ROUND_CLOSED:
-                typer.echo(f"site {each.site}: {each.detail}", err=True)
-        typer.echo(f"logs: {folder / 'logs'}", err=True)
-        return FAILED
-    if result.ended_early:
-        typer.echo(result.ended_early)
-    for site in result.sites if result.rounds_planned == 0 else ():
-        means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        typer.echo(f"{site.name}: {', '.join(means) or 'no metrics'}")
-    metric = shown_metric(result.metric, result.metrics)
-    if metric in result.metrics:
-        typer.echo(f"{metric}: {result.metrics[metric]:.4g}, the mean over the sites")
-    for problem in result.problems:
-        if problem.site is None:
-            typer.echo(f"warning: {problem.detail}", err=True)
-    typer.echo(f"model:  {folder / 'model.safetensors'}\nreport: {folder / 'report.html'}")
-    return 0
+    for line in summary.problems(result, folder):
+        _warn(line)
+    if output is Format.TEXT:
+        for line in summary.achievements(result, folder):
+            typer.echo(printable(line))
+    else:
+        show(output, {"folder": str(folder), **result.model_dump(mode="json", by_alias=True)})
+    return {"Stopped": INTERRUPTED, "Failed": FAILED}.get(result.state, 0)
 
 
 @app.command()
@@ -167,26 +166,34 @@ def plan(
     sites: Sites = None,
     rounds: Rounds = None,
     overrides: Overrides = None,
+    effort: Effort = None,
+    output: Output = Format.TEXT,
 ) -> None:
-    """Check a job without any data, and print its plan with all defaults as YAML."""
-    from fedward_cli.plan import notes, plan_document
+    """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
+    from fedward_cli.automatic import configure_job
+    from fedward_cli.deprecated.documents import of_plan
+    from fedward_cli.plan import caveats, plan_document
 
-    job = _load(source, arguments, sites, rounds, overrides)
+    job = configure_job(_load(source, arguments, sites, rounds, overrides, effort), _warn)
+    if output is not Format.TEXT:
+        show(output, of_plan(job))
+        return
     typer.echo(plan_document(job), nl=False)
-    for note in notes(job):
-        typer.echo(f"note: {note}", err=True)
+    for line in caveats(job):
+        _warn(line)
 
 
 @app.command()
-def watch(
-    job: Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob.")], namespace: Namespace = None
-) -> None:
+def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
     """Show a job's progress until it ends. Exits with 1 if it failed."""
     from fedward_cli.cluster.watch import follow_job
+    from fedward_cli.deprecated.documents import Documents
+    from fedward_cli.deprecated.run_folder import follow_run
 
-    view = _view()
+    view = _view() if output is Format.TEXT else Documents(output)
+    is_local = ("/" in job or Path(job, "run", "lock").exists()) and is_folder(job, namespace)
     try:
-        for progress in follow_job(job, namespace, view.say):
+        for progress in follow_run(Path(job)) if is_local else follow_job(job, namespace, view.say):
             view.show(progress)
             if progress.outcome:
                 raise typer.Exit(0 if progress.outcome == "Completed" else FAILED)
@@ -196,35 +203,29 @@ def watch(
 
 @app.command()
 def report(
-    job: Annotated[
-        str, typer.Argument(metavar="JOB", help="Name of a FederatedJob, or the --out folder of a local run.")
-    ],
+    job: Job,
     out: Annotated[Path | None, typer.Option(help="Folder for what is fetched. Default: runs/JOB.")] = None,
     namespace: Namespace = None,
+    output: Output = Format.TEXT,
 ) -> None:
     """Write the report of a job that has ended; of a FederatedJob, fetch model, bundle and metrics first."""
-    if _is_folder(job, namespace or out):
+    is_local = is_folder(job, namespace or out)
+    if is_local:
         from fedward_cli.report import write_report
 
-        typer.echo(write_report(Path(job)))
-        return
-    from fedward_cli.cluster.fetch import fetch
+        folder = Path(job)
+        written = write_report(folder)
+    else:
+        from fedward_cli.cluster.fetch import fetch
 
-    folder = out or Path("runs") / job
-    written = fetch(job, namespace, folder)
-    model = folder / "model.safetensors"
-    typer.echo(f"model:  {model if model.exists() else 'none'}\nreport: {written}")
-
-
-def _is_folder(job: str, cluster_option: object) -> bool:
-    """Return whether JOB is the folder of a local run, and not the name of a FederatedJob."""
-    if Path(job).is_dir() and not cluster_option:
-        if (Path(job) / "run" / "plan.json").exists() or (Path(job) / "result.json").exists():
-            return True
-        raise InputError(f"{job}: is not the --out folder of a run; for a FederatedJob of this name add -n NAMESPACE")
-    if "/" in job:
-        raise InputError(f"{job}: there is no such folder")
-    return False
+        folder = out or Path("runs") / job
+        written = fetch(job, namespace, folder)
+    weights = folder / "model.safetensors"
+    model = str(weights) if weights.exists() else None
+    if output is Format.TEXT:
+        typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
+    else:
+        show(output, {"folder": str(folder), "model": model, "report": str(written)})
 
 
 @app.command()
@@ -234,11 +235,20 @@ def track(
     experiment: Annotated[
         str | None, typer.Option(help="The experiment. Default: the job's, or NAMESPACE/JOB.")
     ] = None,
+    output: Output = Format.TEXT,
 ) -> None:
     """Log a run to MLflow, while it runs or afterwards. Nothing is logged twice."""
     from fedward_cli.tracking.track import track
 
-    if not track(folder, uri, experiment, typer.echo):
+    document: dict[str, object] = {"folder": str(folder)}
+
+    def record(address: str | None, rounds: int) -> None:
+        document.update(address=address, rounds=rounds)
+
+    is_complete = track(folder, uri, experiment, typer.echo if output is Format.TEXT else _warn, on_end=record)
+    if output is not Format.TEXT:
+        show(output, document | {"complete": is_complete})
+    if not is_complete:
         typer.echo("error: some data is not logged; run the same command again", err=True)
         raise typer.Exit(FAILED)
 
@@ -247,21 +257,22 @@ def track(
 def phantom(
     out: Annotated[Path, typer.Argument(help="Folder to write to, with one folder for each site.")],
     sites: Annotated[int, typer.Option(min=1, max=4, help="Number of sites: north, south, east, west.")] = 4,
-    size: Annotated[int, typer.Option(min=16, max=512, help="Edge of the volumes, in voxels.")] = 32,
+    size: Annotated[str, typer.Option(help="Voxels of the volumes: 32, or 240x240x155.")] = "32",
+    seed: Annotated[int, typer.Option(min=0, max=2**31 - 1, help="Another seed gives other patients.")] = 0,
+    layout: Annotated[str, typer.Option("--format", help="brats2023, or brats2021 with its label 4.")] = "brats2023",
+    table: Annotated[bool, typer.Option("--table", help="13 sites with 285 patients, in place of --sites.")] = False,
 ) -> None:
     """Generate test data: MNI152 anatomy with synthetic tumours and one scanner a site, in BraTS folders."""
-    from importlib.util import find_spec
-
-    if not (find_spec("nilearn") and find_spec("nibabel") and find_spec("scipy")):
-        raise InputError("fedward phantom needs more packages: pip install 'fedward[phantom]'")
+    require("phantom", "fedward phantom")
     from rich.console import Console
     from rich.progress import track
 
-    from fedward_cli.phantom import SITES, write_sites
+    from fedward_cli.phantom import SITES, TABLE_SITES, parse_size, write_sites
 
-    chosen = SITES[:sites]
+    chosen = TABLE_SITES if table else SITES[:sites]
     total = sum(sum(site.training + site.validation) for site in chosen)
-    console, patients = Console(stderr=True), write_sites(out, chosen, size)
+    console = Console(stderr=True)
+    patients = write_sites(out, chosen, parse_size(str(size)), seed, layout)
     for _ in track(patients, "generating", total, console=console, transient=True, disable=not console.is_terminal):
         pass
     for site in chosen:
@@ -272,6 +283,7 @@ def phantom(
 def verify(
     folder: Annotated[Path, typer.Argument(help="Audit folder of a site, or the --out folder of a run.")],
     head: Annotated[str | None, typer.Option(help="Hash of the last entry that you know, to detect a cut end.")] = None,
+    output: Output = Format.TEXT,
 ) -> None:
     """Check that no entry of an audit log was changed, removed or inserted."""
     from fedward_node.gateway.audit import verify
@@ -282,14 +294,22 @@ def verify(
         hint = "name the folder of one site" if logs else "the log is missing, or this is another folder"
         raise InputError(f"{folder}: contains {len(logs)} audit logs; {hint}")
     verdicts = {log: verify(log, head) for log in logs}
-    for log, found in verdicts.items():
+    if output is not Format.TEXT:
+        from fedward_cli.deprecated.documents import of_verdict
+
+        show(output, {"logs": [of_verdict(log, found) for log, found in verdicts.items()]})
+    for log, found in verdicts.items() if output is Format.TEXT else ():
         state = f"NOT intact after {found.records} records: {found.broken}" if found.broken else "intact"
         typer.echo(f"{log}: {state}, {found.records} records, head {found.head}", err=bool(found.broken))
     if not all(found.is_intact for found in verdicts.values()):
         raise typer.Exit(FAILED)
 
 
+data.register(app)
+predict.register(app)
 hub_commands.register(app)
+deprecated.register(app)
+deprecated_cluster.register(app)
 app.add_typer(audit, name="audit")
 
 
@@ -299,17 +319,29 @@ def main() -> None:
     from fedward_protocol.reasons import RefusedError
 
     try:
-        app(prog_name="kubectl fedward" if Path(sys.argv[0]).name.startswith("kubectl-") else "fedward")
+        name = "kubectl fedward" if Path(sys.argv[0]).name.startswith("kubectl-") else "fedward"
+        app(deprecated.normalised(sys.argv[1:]), prog_name=name)
     except InputError as error:
         for message in error.messages:
-            typer.echo(f"error: {message}", err=True)
+            _warn(f"error: {message}")
+        sys.exit(BAD_INPUT)
+    except ModuleNotFoundError as error:
+        remedy = explain_missing(error)
+        if remedy is None:
+            raise
+        _warn(f"error: {remedy}")
         sys.exit(BAD_INPUT)
     except ClusterError as error:
-        typer.echo(f"error: {error}", err=True)
+        _warn(f"error: {error}")
         sys.exit(BAD_INPUT)
     except (OSError, RefusedError) as error:
-        typer.echo(f"error: {error}", err=True)
+        _warn(f"error: {error}")
         sys.exit(FAILED)
+
+
+def complete_for_kubectl() -> None:
+    """Run `kubectl_complete-fedward`."""
+    deprecated.complete_for_kubectl(app)
 
 
 if __name__ == "__main__":

@@ -11,7 +11,8 @@ PAGE = Path(__file__).resolve().parents[3] / "docs/cli.md"
 
 def commands(group, path=""):
     for name, each in getattr(group, "commands", {}).items():
-        yield from commands(each, f"{path} {name}".strip())
+        if not each.hidden:
+            yield from commands(each, f"{path} {name}".strip())
     if not hasattr(group, "commands"):
         yield path
 

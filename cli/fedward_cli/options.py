@@ -1,0 +1,54 @@
+"""Arguments and options that several commands share."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedward_cli.errors import InputError
+
+
+class EffortLevel(StrEnum):
+    QUICK = "quick"
+    FULL = "full"
+
+
+Source = Annotated[
+    Path | None,
+    typer.Argument(
+        help="A job file (YAML), a training program (.py), or the folder of a MONAI bundle. "
+        "Default: the built-in segmentation task, configured automatically from the sites' data."
+    ),
+]
+Arguments = Annotated[list[str] | None, typer.Argument(help="Arguments of the training program, after --.")]
+Sites = Annotated[
+    list[str] | None,
+    typer.Option("--site", metavar="NAME=DIR", help="A site and its data; replaces the sites in the job file."),
+]
+Rounds = Annotated[int | None, typer.Option(help="Number of rounds; the same as --set rounds.count.")]
+Overrides = Annotated[
+    list[str] | None,
+    typer.Option("--set", metavar="FIELD=VALUE", help="Change a field of the job's spec: --set rounds.count=5"),
+]
+Namespace = Annotated[
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the FederatedJob; kubectl's default if left out.")
+]
+Effort = Annotated[
+    EffortLevel | None,
+    typer.Option(help="Size and length of automatic training. Default: full with a GPU, quick without."),
+]
+Job = Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob, or the --out folder of a local run.")]
+
+
+def is_folder(job: str, cluster_option: object) -> bool:
+    """Return whether JOB is the folder of a local run, and not the name of a FederatedJob."""
+    if Path(job).is_dir() and not cluster_option:
+        if (Path(job) / "run" / "plan.json").exists() or (Path(job) / "result.json").exists():
+            return True
+        raise InputError(f"{job}: is not the --out folder of a run; for a FederatedJob of this name add -n NAMESPACE")
+    if "/" in job:
+        raise InputError(f"{job}: there is no such folder")
+    return False
