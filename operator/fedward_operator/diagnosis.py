@@ -90,6 +90,9 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     subject, command = f"{kind} {metadata['name']}", f"kubectl describe {kind} {metadata['name']}{where}"
     if not conditions:
         yield ObjectProblem(Level.WARNING, subject, "Pending", "no status yet; does the operator run?", command)
+    connected = find(conditions, "Connected") or {}
+    if kind == "sitepolicy" and connected.get("status") == "True" and connected.get("message"):
+        yield ObjectProblem(Level.WARNING, subject, "TokenShortened", connected["message"], command)
     sites = [site for site in status.get("sites") or () if site.get("reason")]
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:

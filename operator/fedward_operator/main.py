@@ -13,7 +13,7 @@ from contextlib import AsyncExitStack
 from dataclasses import fields
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from fedward_operator import handlers
 from fedward_operator.api.common import check_positive, parse_duration
@@ -153,6 +153,7 @@ async def add_site_controllers(
     from fedward_operator.site.membership import Membership, SecretStore, offer_of, signing_key
     from fedward_operator.site.mirror import Mirror
     from fedward_operator.site.reconciler import SiteJobReconciler, keep_network_policies
+    from fedward_operator.site.sharing import published
 
     settings = SiteSettings(**{field.name: getattr(options, field.name) for field in fields(SiteSettings)})
     client, namespace = manager.client, settings.namespace
@@ -175,14 +176,21 @@ async def add_site_controllers(
         hub, kinds.SITE_JOB, caches.hub_jobs, namespace=naming.site_namespace(settings.site), selector=selector
     )
 
+    def offer() -> dict[str, Any]:
+        policy = reconciler.policy()
+        shared = policy_reconciler.shared(policy)
+        return offer_of(policy, {name: each.cases for name, each in shared.items() if each.cases is not None})
+
+    def statistics() -> str:
+        policy = reconciler.policy()
+        return published(policy, policy_reconciler.shared(policy))
+
     async def follow_hub() -> None:
         await membership.joined.wait()
         await manager.own_informers[kinds.SITE_POLICY.plural].synced.wait()  # heartbeats offer what the policy allows
         async with asyncio.TaskGroup() as group:
             group.create_task(hub_jobs.run())
-            group.create_task(
-                membership.send_heartbeats(lambda: offer_of(reconciler.policy(), policy_reconciler.cases()))
-            )
+            group.create_task(membership.send_heartbeats(offer, statistics))
 
     manager.watch(kinds.SITE_JOB, caches.site_jobs, namespace=namespace, kopf_watches=True)
     manager.watch(kinds.SITE_POLICY, caches.policies, namespace=namespace, kopf_watches=True)
@@ -238,6 +246,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--invitation", required=True, type=Path, help="file with the invitation's token; may be gone after joining")
     add("--gateway", required=True, metavar="HOST:PORT", help="where trainers reach the gateway")
     add("--gateway-ca", default="fedward-federation-ca", help="ConfigMap whose ca.crt trainers trust")
+    add("--storage-class", help="StorageClass of the trainers' claims if the policy has no stateVolume")
     for role in (hub, site):
         add = role.add_argument
         add("--federation", required=True, help="SPIFFE trust domain")

@@ -144,7 +144,7 @@ def _job_samples(key: tuple[str, str], job: Mapping[str, Any]) -> Iterator[Sampl
     sites, found = status.get("sites") or (), status.get("conditions") or ()
     yield "job_state", (*key, status.get("state", "Pending")), 1
     yield "job_round", key, status.get("round", 0)
-    yield "job_rounds", key, job["spec"]["rounds"]["count"]
+    yield "job_rounds", key, job["spec"].get("rounds", {}).get("count", job["status"].get("rounds", 0))
     yield "job_attempt", key, status.get("attempt", 0)
     yield "job_sites_wanted", key, len(sites)
     yield "job_sites_ready", key, sum(site["state"] in COUNTS for site in sites)

@@ -24,13 +24,19 @@ TRAINER_DIGEST = "fedward.io/trainer-digest"
 """Digest of what a trainer is started with, on its Job and on the Secret of its job token."""
 
 OFFER = "fedward.io/offer"
+STATISTICS = "fedward.io/statistics"
+"""On a site's Lease. Not a part of the offer, which earlier hubs discard if it has a field that they lack."""
 INSPECT = "fedward.io/inspect"
 """On a SitePolicy: changing the value starts a new inspection of all data sets."""
 
 LABEL_DATASET = "fedward.io/dataset"
+LABEL_CLAIM = "fedward.io/data-claim"
 LABEL_BASIS = "fedward.io/basis"
 HEARTBEAT = "fedward-site"
 """The Lease that a site renews in its namespace at the hub."""
+
+TRUSTED = "fedward.io/believed"
+"""On a site's Lease: fingerprint of the CAs that the site trusts."""
 
 RENEW_AFTER = "fedward.io/renew-after"
 AUTHORITY = "fedward.io/authority"

@@ -35,6 +35,9 @@ class PodView:
         job: namespace and name of the FederatedJob.
         problem: why it does not run.
         report: termination message of an inspection.
+        controller: uid of its Job.
+        exhausted_node: the kubelet evicted it for lack of memory or disk.
+        lost_with_node: its Job counts it as failed, although its node restarted or did not admit it.
     """
 
     name: str
@@ -47,6 +50,9 @@ class PodView:
     deleting: bool
     problem: Problem | None
     report: str = ""
+    controller: str = ""
+    exhausted_node: bool = False
+    lost_with_node: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +109,26 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         ready=any(each["type"] == "Ready" and each["status"] == "True" for each in status.get("conditions") or ()),
         deleting="deletionTimestamp" in metadata,
         problem=_pod_problem(metadata["name"], status, is_private=is_private),
+        controller=controller_of(metadata),
+        exhausted_node=status.get("reason") == "Evicted" and not _was_rejected(status),
+        lost_with_node=_is_lost_with_node(status),
     )
+
+
+def _was_rejected(status: Mapping[str, Any]) -> bool:
+    """Return whether the kubelet did not admit a pod, as after a reboot while the GPUs' device plugin is starting."""
+    return status.get("reason") == "UnexpectedAdmissionError" or status.get("message", "").startswith(
+        "Pod was rejected"
+    )
+
+
+def _is_lost_with_node(status: Mapping[str, Any]) -> bool:
+    true = {each["type"] for each in status.get("conditions") or () if each["status"] == "True"}
+    if status.get("phase") != "Failed" or "DisruptionTarget" in true:
+        return False
+    ends = [(each.get("state") or {}).get("terminated") or {} for each in status.get("containerStatuses") or ()]
+    has_vanished = any(end.get("reason") in ("Unknown", "ContainerStatusUnknown") for end in ends)
+    return _was_rejected(status) or (has_vanished and status.get("reason") != "Evicted")
 
 
 def view_job(item: Mapping[str, Any]) -> JobView:

@@ -155,12 +155,12 @@ class Federation:
             crash,
         )
 
-    def start_site(self, name: str, crash: tuple[str, int] | None = None) -> Operator:
+    def start_site(self, name: str, crash: tuple[str, int] | None = None, token_days: int = 7) -> Operator:
         """Start the operator of a site that has joined before."""
         token = make(
             self.hub,
             f"/api/v1/namespaces/fedward-site-{name}/serviceaccounts/fedward-site/token",
-            {"spec": {"expirationSeconds": 24 * 3600}},
+            {"spec": {"expirationSeconds": token_days * 24 * 3600}},
         )["status"]["token"]
         now, identity = datetime.now(UTC), Identity(FEDERATION, "site", name)
         issued = self.authority.issue(identity, [gateway_name(name, FEDERATION)], now, timedelta(days=1))

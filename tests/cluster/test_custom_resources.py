@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -95,7 +96,9 @@ def test_every_document_of_the_example_is_accepted_and_stored_unchanged(apply, k
         (JOB, {"spec.sites.names": []}, "should have at least 1 items"),
         (JOB, {"spec.sites.names": ["North"]}, "spec.sites.names[0]"),
         (JOB, {"spec.rounds.count": -1}, "should be greater than or equal to 0"),
-        (JOB, {"spec.rounds.count": None}, "spec.rounds.count: Required value"),
+        (JOB, {"spec.rounds.count": None}, "rounds.count is required"),
+        (JOB, {"spec.model": {"auto": {}, "bundle": {"configMap": "b"}}}, "does not go with bundle or script"),
+        (POLICY, {"spec.schedule": {"windows": [{"end": "06:00"}]}}, "start is required"),
         (JOB, {"spec.rounds.quorum": "101%"}, "spec.rounds.quorum"),
         (JOB, {"spec.rounds.quorum": 0}, "spec.rounds.quorum"),
         (JOB, {"spec.rounds.deadline": "10"}, "spec.rounds.deadline"),
@@ -219,12 +222,19 @@ STATUS = {
 def test_lists_fit_80_columns_and_wide_ones_120_but_for_the_message(apply, kubectl, namespace, kind, document, name):
     assert apply(changed(document, {"metadata.name": name})).returncode == 0
     set_status(kubectl, kind, name, namespace, **STATUS[kind])
-    narrow = kubectl("get", kind, "-n", namespace).stdout.splitlines()
-    wide = kubectl("get", kind, "-n", namespace, "-o", "wide").stdout.splitlines()
-    assert max(len(line.rstrip()) for line in narrow) <= 80, narrow
-    assert wide[0].find("MESSAGE") <= 120, wide
-    assert kind != "fsite" or max(len(line.rstrip()) for line in wide) <= 120, wide
+    narrow = kubectl("get", kind, name, "-n", namespace).stdout.splitlines()
+    wide = kubectl("get", kind, name, "-n", namespace, "-o", "wide").stdout.splitlines()
+    assert width(narrow) <= 80, narrow
+    assert width(wide) <= 120, wide
     if kind == "fjob":
         columns = ["NAME", "STATE", "ROUND", "SITES", "SCORE", "AGE"]
         assert narrow[0].split() == columns
         assert wide[0].split() == [*columns, "QUORUM", "DEGRADED", "ATTEMPT", "MESSAGE"]
+
+
+def width(table):
+    """Return the width of a table without its message, and with an age of three characters whatever the time."""
+    header, row = table
+    age = re.match(r"\S+", row[header.index(" AGE") + 1 :]).group()
+    whole = header.index("MESSAGE") if "MESSAGE" in header else max(len(line.rstrip()) for line in table)
+    return whole - max(len(age) - 3, 0)

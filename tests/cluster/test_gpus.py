@@ -55,11 +55,12 @@ def wait_for_trainer_with(federation, north, gpu):
 def test_a_missing_gpu_is_reported_in_both_clusters_until_the_policy_is_corrected(federation):
     missing = "nvidia.com/mig-1g.10gb.shared"
     north = federation.start({**POLICY, "gpus": {"resource": missing}})
-    assert f"Insufficient {missing}" in federation.wait_for_site(state="GpuUnschedulable")["message"]
-    assert missing in federation.wait_for("brain", "Degraded", "True", "GpuUnschedulable")["message"]
+    federation.wait_for_site(state="GpuUnschedulable")
+    assert missing not in federation.wait_for("brain", "Degraded", "True", "GpuUnschedulable")["message"]
     for plane, namespace in ((federation.hospital, north), (federation.hub, f"fedward-site-{north}")):
         (part,) = plane.request("GET", f"{GROUP}/namespaces/{namespace}/sitejobs")["items"]
         assert part["status"]["state"] == "GpuUnschedulable"
+        assert (f"Insufficient {missing}" in str(part["status"])) == (plane is federation.hospital)
         (running,) = (each for each in part["status"]["conditions"] if each["type"] == "Running")
         assert (running["status"], running["reason"]) == ("False", "GpuUnschedulable")
     federation.change_policy(north, gpus={"resource": GPU})
@@ -79,7 +80,9 @@ def test_a_trainer_waits_for_a_gpu_in_use(federation, workstation):
 def test_pods_with_a_gpu_have_the_runtime_class_and_a_missing_one_is_named(federation, workstation):
     name = f"nvidia-{workstation}"
     north = federation.start({**POLICY, "gpus": on(workstation, runtimeClassName=name)})
-    assert name in federation.wait_for_site(state="NotCreated")["message"]
+    federation.wait_for_site(state="NotCreated")
+    (part,) = federation.hospital.request("GET", f"{GROUP}/namespaces/{north}/sitejobs")["items"]
+    assert name in part["status"]["message"]
     runtime = {"apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {"name": name}, "handler": "nvidia"}
     make(federation.hospital, "/apis/node.k8s.io/v1/runtimeclasses", runtime)
     assert the_pod(federation.hospital, north, "trainer")["spec"]["runtimeClassName"] == name

@@ -7,6 +7,8 @@ from tests.cluster.commands import fedward, run_kubectl
 from tests.cluster.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
 from tests.kube.waiting import wait_until
 
+from fedward_operator.diagnosis import diagnose
+
 pytestmark = pytest.mark.cluster
 
 
@@ -92,3 +94,16 @@ def test_a_job_waits_while_the_concurrency_limit_is_reached(federation):
     assert "brain" not in federation.wait_for_site("second", state="Waiting", reason="WaitingForTurn")["message"]
     end_pod(federation.hospital, the_pod(federation.hospital, north, "trainer"), 0)
     federation.wait_for_site("second", state="Training")
+
+
+def test_the_doctor_warns_of_a_shortened_token(federation):
+    north = federation.invite("north", POLICY)
+    federation.start_site(north, token_days=1)
+    path = f"{GROUP}/namespaces/{north}/sitepolicies/{north}"
+    (warning,) = wait_until(
+        "a warning",
+        lambda: [
+            each for each in diagnose([federation.hospital.request("GET", path)]) if each.reason == "TokenShortened"
+        ],
+    )
+    assert "limits tokens to 24 hours: after 20.6 hours" in warning.message

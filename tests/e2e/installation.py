@@ -257,7 +257,8 @@ def policy(site: Site) -> dict[str, Any]:
         "limits": {"cpu": "500m", "memory": "4Gi"},
     }
     if site.name == "north":
-        spec |= {"gpus": {"resource": GPU, "count": 1}}
+        # The GPUs are simulated, so trainers must not check them.
+        spec |= {"gpus": {"resource": GPU, "count": 1}, "cpuFallback": True}
     elif site.name == "south":
         # Bounds the norm of the updates; the gateway rewrites them.
         spec |= {"cpuFallback": True, "privacy": {"requiredFilters": [{"name": "normClip", "maxNorm": 50}]}}

@@ -49,12 +49,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(chosen: argparse.Namespace) -> int:
     # torch and MONAI take seconds to import, so a subcommand that needs them imports them itself.
     if chosen.command == "inspect":
-        from fedward_imaging.datasets.dataset import inspect
+        from fedward_node.trainer.inspection import write_report
 
-        found = inspect(chosen.data, chosen.format)
-        chosen.report.write_text(found.write())
+        found = write_report(chosen.data, chosen.format, chosen.report)
         sys.stdout.write(found.summary() + "\n")
         return EXIT_REFUSED if found.obstacle else 0
+    if chosen.command == "gpu":
+        from fedward_node.trainer.gpu import print_gpus
+
+        return print_gpus()
     if chosen.command == "isolate":
         wait_for_isolation(os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"]))
         return 0
@@ -157,6 +160,7 @@ def _parser() -> argparse.ArgumentParser:
         help="the JSON file to write; by default the pod's termination message",
     )
 
+    commands.add_parser("gpu", help="run one convolution on each GPU, and print card, driver and precision")
     commands.add_parser("isolate", help="wait until network policies apply to this pod")
 
     for command in (take, first, compare, show):

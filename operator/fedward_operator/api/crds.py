@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, TypeAdapter
 
+from fedward_operator.api import deprecated
 from fedward_operator.api.common import API_VERSION, show_duration
 from fedward_operator.api.job import (
     AGGREGATOR_CLAIM,
@@ -29,7 +30,13 @@ from fedward_operator.api.job import (
     SiteJobSpec,
     SiteJobStatus,
 )
-from fedward_operator.api.policy import MIG_RESOURCES, SitePolicySpec, SitePolicyStatus
+from fedward_operator.api.policy import (
+    MIG_RESOURCES,
+    MOST_WITH_STATISTICS,
+    TOO_MANY_STATISTICS,
+    SitePolicySpec,
+    SitePolicyStatus,
+)
 from fedward_operator.api.site import FederatedSiteSpec, FederatedSiteStatus
 
 Schema = dict[str, Any]
@@ -234,10 +241,12 @@ def _unchanged(spec: type[BaseModel], mutable: tuple[str, ...], undefaulted: tup
 
 def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
     """Return the CEL expression for "this field means what it meant before the update"."""
+    if path in deprecated.IGNORED:
+        return "true"
     new = f"self.{path}"
     old = f"oldSelf.{path}"
     equal = f"{new} == {old}"
-    if _overlaps(path, undefaulted) and "properties" in schema:
+    if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and "properties" in schema:
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
         # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
@@ -373,6 +382,9 @@ KINDS = (
         spec=SitePolicySpec,
         status=SitePolicyStatus,
         rules={
+            "spec.datasets": {
+                TOO_MANY_STATISTICS: f"size(self.filter(each, each.share == 'statistics')) <= {MOST_WITH_STATISTICS}"
+            },
             "spec.datasets[].volume": _one_of("hostPath", "persistentVolumeClaim"),
             "spec.gpus": {
                 f"migProfile goes with the resource {' or '.join(MIG_RESOURCES)} only": (
@@ -404,6 +416,8 @@ def definition(kind: CustomResource) -> Schema:
         "required": ["spec"],
     }
     _remove_defaults(schema["properties"]["spec"], "spec", kind.undefaulted)
+    if kind.spec is SitePolicySpec:
+        deprecated.add_to_policy_schema(schema["properties"]["spec"])
     if "required" not in schema["properties"]["spec"]:
         schema["properties"]["spec"]["default"] = {}
     for path, rules in kind.rules.items():

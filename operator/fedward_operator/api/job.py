@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, StringConstraints, WithJsonSchema, field_validator, model_validator
 
+from fedward_operator.api import deprecated
 from fedward_operator.api.common import (
     ApiVersion,
     CamelCase,
@@ -30,6 +31,7 @@ from fedward_operator.api.common import (
 from fedward_protocol.job_token import Approval
 from fedward_protocol.plan import (
     MOST_METRICS,
+    MOST_REGIONS,
     Aggregation,
     Data,
     Evaluation,
@@ -39,7 +41,6 @@ from fedward_protocol.plan import (
     Privacy,
     ScriptOptions,
     Training,
-    Transport,
 )
 
 _HTTP = r"^https?://[^\s/?#]+(/[^\s?#]*)?$"
@@ -103,6 +104,9 @@ ConfigMapName = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9.]{
 
 
 MetricName = Annotated[str, Field(max_length=64)]
+MOST_JOB_METRICS = 2 * MOST_REGIONS + MOST_METRICS
+MOST_CHOICES = 64
+LONGEST_CHOICE = 512
 
 AGGREGATOR_CLAIM = "-aggregator"
 """Suffix of the aggregators' claims, which contain the updates of single sites."""
@@ -254,7 +258,7 @@ class RoundsSpec(Resource):
     )
 
 
-class Gpu(Resource):
+class Gpu(deprecated.GpuFields):
     """GPUs of one trainer."""
 
     count: int = Field(1, ge=0, le=16, description="Number of GPUs; the site's policy selects their kind")
@@ -287,7 +291,7 @@ class PodTemplate(Resource):
     priority_class_name: ConfigMapName | None = Field(None, description="A PriorityClass at the site")
 
 
-class FederatedJobSpec(Resource):
+class FederatedJobSpec(deprecated.JobFields):
     """Specification of a FederatedJob."""
 
     model: ModelSource = Field(description="Model to train")
@@ -301,7 +305,7 @@ class FederatedJobSpec(Resource):
         Privacy(), description="Filters that gateways run over each update; the site's required filters run after them"
     )
     evaluation: Evaluation = Field(Evaluation(), description="How models are evaluated")
-    transport: Transport = Field(Transport(), description="How updates are encoded")
+    transport: deprecated.TransportSpec = Field(deprecated.TransportSpec(), description="How updates are encoded")
     tracking: Tracking | None = Field(None, description="Experiment trackers")
     resources: Resources = Field(Resources(), description="Resources of one trainer")
     pod_template: PodTemplate = Field(PodTemplate(node_selector={}), description="Preferences for the trainer's pod")
@@ -341,7 +345,9 @@ class SiteInJob(Resource):
     round: int = Field(0, ge=0, description="Last round of the site")
     samples: int | None = Field(None, ge=0, description="Number of training cases")
     metrics: dict[MetricName, float] | None = Field(
-        None, max_length=MOST_METRICS, description="Metrics of the last model that it evaluated"
+        None,
+        max_length=MOST_METRICS,
+        description="Metrics of the last model that it evaluated; of more than 64, the report has the others",
     )
 
 
@@ -350,6 +356,14 @@ class ModelInStatus(Resource):
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
+
+
+class ChoiceInStatus(Resource):
+    """A setting that model.auto chose."""
+
+    field: str = Field(max_length=LONGEST_CHOICE, description="Path in the spec")
+    value: str = Field(max_length=LONGEST_CHOICE, description="Its value; the plan has a long one in full")
+    reason: str = Field(max_length=LONGEST_CHOICE, description="Why it was chosen")
 
 
 class FederatedJobStatus(Resource):
@@ -366,10 +380,13 @@ class FederatedJobStatus(Resource):
     participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
     state: CamelCase = Field("Pending", description="Reason of the condition Running")
     metrics: dict[MetricName, float] | None = Field(
-        None, max_length=MOST_METRICS, description="Means over the cases of all sites, of the last evaluated model"
+        None, max_length=MOST_JOB_METRICS, description="Means over the cases of all sites, of the last evaluated model"
     )
     score: float | None = Field(None, description="Value of evaluation.metric")
     model: ModelInStatus | None = Field(None, description="Best model, or the last one if evaluation.metric is empty")
+    choices: tuple[ChoiceInStatus, ...] | None = Field(
+        None, max_length=MOST_CHOICES, description="What model.auto chose, and why"
+    )
     sites: tuple[SiteInJob, ...] = Field(
         (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")
     )
@@ -442,7 +459,7 @@ class SiteJobSpec(Resource):
     backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of the trainer before it counts as failed")
 
 
-class SiteJobStatus(Resource):
+class SiteJobStatus(deprecated.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 from zoneinfo import available_timezones
 
 from pydantic import AfterValidator, Field, StringConstraints, model_validator
 
+from fedward_operator.api import deprecated
 from fedward_operator.api.common import (
     ApiVersion,
     CamelCase,
@@ -21,15 +22,21 @@ from fedward_operator.api.common import (
     keyed_by,
 )
 from fedward_operator.api.job import ConfigMapName, Toleration
+from fedward_operator.api.site import Warnings
 from fedward_protocol.inspection import Count, Problem
 from fedward_protocol.job_token import Export, PatientBudget
 from fedward_protocol.plan import Filter, Name
+from fedward_protocol.statistics import Statistics
 
 ImagePattern = Annotated[str, StringConstraints(pattern=r"^[-A-Za-z0-9._:/@*]{1,512}$")]
 ClockTime = Annotated[str, StringConstraints(pattern=r"^([01][0-9]|2[0-3]):[0-5][0-9]$")]
 Day = Literal["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"]
 
 MIG_RESOURCES = ("nvidia.com/gpu", "nvidia.com/gpu.shared")
+
+MOST_WITH_STATISTICS = 16
+"""With 512 labels each, more would fit neither the policy's status nor the heartbeat."""
+TOO_MANY_STATISTICS = f"at most {MOST_WITH_STATISTICS} datasets can have share: statistics"
 
 
 class HostPath(Resource):
@@ -69,10 +76,11 @@ class Dataset(Resource):
         description="Layout; jobs that expect another one are rejected. With files, only training programs "
         "that read their own data can use the dataset",
     )
-    share: Literal["none", "name", "counts"] = Field(
+    share: Literal["none", "name", "counts", "statistics"] = Field(
         "name",
-        description="What the hub can see before a job requests the dataset: nothing, its name, or also its number "
-        "of cases. Jobs can request it by name in any case",
+        description="What the hub can see before a job requests the dataset: nothing, its name, also its number of "
+        "cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows it. Jobs "
+        "can request the dataset by name in any case",
     )
     supplemental_groups: tuple[Annotated[int, Field(ge=1, lt=2**31)], ...] = Field(
         (), max_length=16, description="IDs of groups that may read the volume, such as the group of an NFS share"
@@ -182,7 +190,8 @@ class Schedule(Resource):
 class StateVolume(Resource):
     """A claim for the state from which a trainer resumes."""
 
-    size: Quantity = Field("5Gi", description="Size of the claim")
+    enabled: bool = Field(True, description="If false, no trainer gets a claim, and jobs with model.local are rejected")
+    size: Quantity = Field("5Gi", description="Size of the claim; prepared cases take half of it at most")
     storage_class_name: ConfigMapName | None = Field(None, description="StorageClass")
 
 
@@ -200,9 +209,16 @@ class SitePolicySpec(Resource):
         max_length=64,
         description="Trainer images allowed besides the installed one; * matches anything except a slash",
     )
+    allowed_tolerations: tuple[Toleration, ...] | None = Field(
+        None,
+        max_length=16,
+        description="Tolerations that a job may request besides those of its GPUs; any if left out, none if empty",
+    )
     gpus: GpuAllocation | None = Field(None, description="GPUs for each trainer; none if left out")
     cpu_fallback: bool = Field(
-        False, description="Run jobs that request a GPU on CPUs if gpus is left out, instead of rejecting them"
+        False,
+        description="Run jobs that request a GPU on CPUs if gpus is left out, instead of rejecting them; "
+        "and skip the check that allocated GPUs work",
     )
     limits: Limits = Field(Limits(), description="Maximum resources of one trainer")
     priority_class_name: ConfigMapName | None = Field(
@@ -211,12 +227,25 @@ class SitePolicySpec(Resource):
     concurrency: int = Field(1, ge=1, le=256, description="Maximum number of running trainers")
     schedule: Schedule | None = Field(None, description="When trainers may run; always if left out")
     state_volume: StateVolume | None = Field(
-        None, description="Keeps a trainer's state if its pod is lost; without it the trainer restarts its round"
+        None,
+        description="Keeps a trainer's state when its pod ends. If left out, trainers get the default claim only "
+        "under a schedule or with model.local; others restart their round",
     )
     privacy: Privacy = Field(Privacy(), description="Protection of every update")
     export: Exported = Field(
         Exported(), description="Other numbers that may leave the hospital. A change restarts running trainers"
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _accept_deprecated_names(cls, spec: Any) -> Any:
+        return deprecated.current_policy(spec)
+
+    @model_validator(mode="after")
+    def _check_sharing(self) -> SitePolicySpec:
+        if sum(dataset.share == "statistics" for dataset in self.datasets) > MOST_WITH_STATISTICS:
+            raise ValueError(TOO_MANY_STATISTICS)
+        return self
 
     @model_validator(mode="after")
     def _check_names(self) -> SitePolicySpec:
@@ -225,6 +254,15 @@ class SitePolicySpec(Resource):
             if names.count(name) > 1:
                 raise ValueError(f'has two datasets called "{name}"')
         return self
+
+
+class SharedDataset(Resource):
+    """Everything that the site's operator sends to the hub about a dataset."""
+
+    name: Name = Field(description="Name of the dataset")
+    cases: Count | None = Field(None, description="Number of cases")
+    warnings: Warnings | None = Field(None, description="Counts of warnings and problems, if they reach minCases")
+    statistics: Statistics | None = Field(None, description="The summary from which model.auto configures jobs")
 
 
 class InspectedDataset(Resource):
@@ -242,6 +280,8 @@ class InspectedDataset(Resource):
     problems: dict[Problem, Count] | None = Field(
         None, max_length=len(Problem), description="Number of cases by problem"
     )
+    warnings: Warnings | None = Field(None, description="Counts by warning; fedward data check explains them")
+    shared: SharedDataset | None = Field(None, description="Exactly what the hub receives; nothing if left out")
     inspected_at: Timestamp | None = Field(None, description="Time of the last inspection")
     reason: CamelCase | None = Field(None, description="Why there is no current result")
     message: Sentence | None = Field(None, description="The reason in a sentence")

@@ -4,11 +4,25 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import Field
+from pydantic import ConfigDict, Field
 
-from fedward_operator.api.common import ApiVersion, Conditions, Metadata, Resource, Timestamp
-from fedward_protocol.inspection import Count
+from fedward_operator.api import deprecated
+from fedward_operator.api.common import ApiVersion, CamelCase, Conditions, Metadata, Resource, Timestamp
+from fedward_protocol.inspection import LONGEST_REPORT, REPORT_PARTS, Count
 from fedward_protocol.plan import Name
+
+Warnings = Annotated[dict[CamelCase, Count], Field(max_length=64)]
+
+
+class PublishedDataset(Resource):
+    """A data set with `share: statistics`, as the site's heartbeat carries it."""
+
+    model_config = ConfigDict(extra="ignore")  # the site may have a newer version
+
+    statistics: str = Field(
+        "", max_length=REPORT_PARTS * LONGEST_REPORT, description="Packed; empty while there are none"
+    )
+    warnings: Warnings = Field({}, description="Counts by code")
 
 
 class FederatedSiteSpec(Resource):
@@ -23,7 +37,7 @@ class FederatedSiteSpec(Resource):
     )
 
 
-class FederatedSiteStatus(Resource):
+class FederatedSiteStatus(deprecated.SiteStatusFields):
     """Status of a FederatedSite."""
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")

@@ -116,11 +116,13 @@ class Heartbeat:
         renewed_at: by our own clock.
         offer: what the site publishes; empty if that is invalid.
         announced_ca: fingerprint of the CA that the hub wrote there.
+        statistics: the annotation with the statistics that it shares; read only when a plan is made.
     """
 
     renewed_at: datetime
     offer: FederatedSiteStatus = field(default_factory=FederatedSiteStatus)
     announced_ca: str = ""
+    statistics: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,7 +233,7 @@ def view_heartbeat(item: Mapping[str, Any], now: datetime, *, is_first: bool = F
         offer = FederatedSiteStatus.model_validate_json(annotations.get(naming.OFFER, ""))
     except ValidationError:
         offer = FederatedSiteStatus()
-    return Heartbeat(now, offer, annotations.get(naming.AUTHORITY, ""))
+    return Heartbeat(now, offer, annotations.get(naming.AUTHORITY, ""), annotations.get(naming.STATISTICS, ""))
 
 
 def view_site_job(item: Mapping[str, Any]) -> HubSiteJobView:

@@ -12,11 +12,19 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_operator import conditions
-from fedward_operator.api.job import COUNTS, TAKES_PART, FederatedJobSpec, FederatedJobStatus, quorum_of
+from fedward_operator.api.job import (
+    COUNTS,
+    MOST_JOB_METRICS,
+    TAKES_PART,
+    FederatedJobSpec,
+    FederatedJobStatus,
+    quorum_of,
+)
 from fedward_operator.conditions import Finding, find
 from fedward_operator.hub.cache import HubSiteJobView, Manifest
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.pods import JobView, PodView, Problem, diagnose
+from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -65,6 +73,20 @@ class Tracker:
 
 
 @dataclass(frozen=True, slots=True)
+class PlanNotes:
+    """What a job's status shows about its plan.
+
+    Attributes:
+        choices: of `model.auto`.
+        warnings: about the sites' data when the plan was made; None if no site shared any statistics.
+    """
+
+    rounds: int
+    choices: Sequence[Mapping[str, str]]
+    warnings: str | None
+
+
+@dataclass(frozen=True, slots=True)
 class Observed:
     """The state of a job and its objects.
 
@@ -75,6 +97,7 @@ class Observed:
         not_created: why Kubernetes could not create a pod of it.
         progress: as the aggregator reports it.
         refused: why the last write failed.
+        new_notes: about a plan that the status does not have yet.
     """
 
     spec: FederatedJobSpec
@@ -92,6 +115,20 @@ class Observed:
     progress: pb.JobStatus | None = None
     refused: Problem | None = None
     tracker: Tracker = Tracker()
+    new_notes: PlanNotes | None = None
+
+    @property
+    def notes(self) -> PlanNotes:
+        checked = find(self.status.get("conditions") or (), "DatasetsValid")
+        warnings = checked.get("message", "") if checked else None
+        return self.new_notes or PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings)
+
+    @property
+    def rounds(self) -> int:
+        """The number of rounds; 0 until `model.auto` has chosen it."""
+        if self.spec.rounds.count is not None:
+            return self.spec.rounds.count
+        return self.notes.rounds if self.sites is not None else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +190,7 @@ def _ended(seen: Observed, job: JobView) -> Decision:
     """Explain how the aggregator ended; its own words come first."""
     progress = seen.progress
     if job.complete:
-        message = "every round is trained" if seen.spec.rounds.count else "the model is evaluated"
+        message = "every round is trained" if seen.rounds else "the model is evaluated"
         text = progress.ended_early if progress and progress.ended_early else message
         return Decision(Stage.COMPLETED, job.attempt, Problem("Completed", text))
     if progress is not None and progress.HasField("failure"):
@@ -234,11 +271,11 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     sites = [_site(seen, stage, name, before_sites.get(name, {}), reported.get(name)) for name in seen.sites or ()]
     state = _state(seen, decision)
     # None instead of an empty map, which server-side apply would turn into an invalid null.
-    metrics = (_rounded(progress.metrics) if progress else before.get("metrics")) or None
+    metrics = (_shown(progress.metrics, seen.spec, MOST_JOB_METRICS) if progress else before.get("metrics")) or None
     completed_before = conditions.holds(before.get("conditions") or (), "Completed")
     current_round = progress.round if progress and not completed_before else before.get("round", 0)
     if stage is Stage.COMPLETED and not completed_before and not (progress and progress.ended_early):
-        current_round = seen.spec.rounds.count  # the last report may have been missed
+        current_round = seen.rounds  # the last report may have been missed
     start_time = before.get("startTime")
     if stage is Stage.RUNNING:
         start_time = start_time or conditions.show_time(seen.now)
@@ -252,8 +289,9 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "startTime": start_time,
         "completionTime": before.get("completionTime") or (conditions.show_time(seen.now) if stage in _ENDED else None),
         "round": current_round,
-        "rounds": seen.spec.rounds.count,
-        "progress": f"{current_round}/{seen.spec.rounds.count}",
+        "rounds": seen.rounds,
+        "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
+        "choices": seen.notes.choices or None,
         "metrics": metrics,
         "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
         "model": _model(progress) or before.get("model"),
@@ -266,9 +304,13 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     return checked.model_dump(mode="json", by_alias=True, exclude_none=True)
 
 
-def _rounded(means: Mapping[str, float]) -> dict[str, float]:
+def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:
+    """Round the metrics that fit a status: the job's own first, and overall ones before those of a region."""
+    score = evaluation_of(spec).metric
     # Finite sums can add up to infinity, which a status cannot hold.
-    return {name: round(mean, 6) for name, mean in means.items() if math.isfinite(mean)}
+    names = [name for name, mean in means.items() if math.isfinite(mean)]
+    names.sort(key=lambda name: (name != score, "_" in name, name))
+    return {name: round(means[name], 6) for name in names[:most]}
 
 
 def _model(progress: pb.JobStatus | None) -> Status | None:
@@ -312,14 +354,14 @@ def _count(sites: Sequence[Status], stage: Stage) -> int:
 def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.SiteStatus | None) -> Status:
     state, reason, message = _site_state(seen, stage, name, before, progress)
     measured = progress.metrics.items() if progress else ()
-    means = _rounded({metric: mean.sum / mean.count for metric, mean in measured if mean.count})
+    means = {metric: mean.sum / mean.count for metric, mean in measured if mean.count}
     site: Status = {
         "name": name,
         "state": state,
         "message": message,
         "round": progress.round if progress else before.get("round", 0),
         "samples": (progress.training_cases if progress else 0) or before.get("samples"),
-        "metrics": (means if progress else before.get("metrics")) or None,
+        "metrics": (_shown(means, seen.spec, MOST_METRICS) if progress else before.get("metrics")) or None,
         "reason": reason or None,
     }
     return {key: value for key, value in site.items() if value is not None}
@@ -356,7 +398,7 @@ def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[St
         yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
     yield Finding("Running", stage is Stage.RUNNING and why is None, state, _explain(seen, decision))
     yield _quorum(seen, stage, sites)
-    yield _degraded(stage, why, sites)
+    yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)
     outcome = why or Problem(stage.name.capitalize(), "")
     for final, kind, otherwise in (
         (Stage.COMPLETED, "Completed", "NotFinished"),
@@ -367,6 +409,8 @@ def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[St
             yield Finding(kind, True, outcome.reason if stage is Stage.FAILED else kind, outcome.message)
         else:
             yield Finding(kind, False, otherwise)
+    if (warnings := seen.notes.warnings) is not None:
+        yield Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", warnings)
     tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in _ENDED)
     if tracked is not None:
         yield tracked
@@ -380,9 +424,9 @@ def _explain(seen: Observed, decision: Decision) -> str:
     absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent")
     if seen.progress.state == "Waiting" and absent:
         return f"waiting for the training programs of {absent}"
-    if seen.spec.rounds.count == 0:
+    if seen.rounds == 0:
         return "the sites evaluate the model"
-    return seen.progress.ended_early or f"round {seen.progress.round} of {seen.spec.rounds.count}"
+    return seen.progress.ended_early or f"round {seen.progress.round} of {seen.rounds}"
 
 
 def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
@@ -398,7 +442,7 @@ def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
 def _degraded(stage: Stage, why: Problem | None, sites: Sequence[Status]) -> Finding:
     if stage not in (Stage.RUNNING, Stage.WAITING):
         return Finding("Degraded", False, "NotRunning")
-    if stage is Stage.RUNNING and why is not None:
+    if why is not None:
         return Finding("Degraded", True, why.reason, why.message)
     problems = [(site, reason) for site in sites if (reason := _site_problem(site))]
     if not problems:

@@ -2,23 +2,36 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from fedward_operator import conditions, naming
 from fedward_operator.api.common import API_VERSION, Metadata
-from fedward_operator.api.job import FederatedJob, FederatedJobSpec, SiteSelection
+from fedward_operator.api.job import (
+    LONGEST_CHOICE,
+    MOST_CHOICES,
+    FederatedJob,
+    FederatedJobSpec,
+    SiteSelection,
+)
 from fedward_operator.hub.cache import (
+    Heartbeat,
     HubCaches,
     Owner,
     child_manifest,
     own,
 )
-from fedward_operator.hub.planning import FieldError, UnresolvableError, code_of, resolve
+from fedward_operator.hub.decide import PlanNotes
+from fedward_operator.hub.planning import FieldError, UnresolvableError, code_of, configured, resolve, selected_sites
+from fedward_operator.hub.statistics import shared_data
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
+from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
+from fedward_protocol.configuration import Choice
 from fedward_protocol.plan import Plan
 
 
@@ -29,12 +42,14 @@ class PlanReference:
     Attributes:
         text: the plan as JSON; None if it was not read.
         lost: why the ConfigMap cannot be restored.
+        notes: what the status shows about it; None once the status has that.
     """
 
     sites: tuple[str, ...]
     digest: str
     text: str | None = None
     lost: Problem | None = None
+    notes: PlanNotes | None = None
 
 
 class Planner:
@@ -42,6 +57,12 @@ class Planner:
 
     def __init__(self, client: Client, caches: HubCaches, federation: str) -> None:
         self._client, self._caches, self._federation = client, caches, federation
+        self._stored: dict[Key, tuple[str, str]] = {}
+        """By job: the uid of its ConfigMap, which is immutable, and the digest of the plan in it."""
+
+    def forget(self, key: Key) -> None:
+        """Drop what is kept about a deleted job."""
+        self._stored.pop(key, None)
 
     async def ensure_plan(
         self, owner: Owner, spec: FederatedJobSpec, status: Mapping[str, Any]
@@ -51,16 +72,18 @@ class Planner:
             return await self._load_or_make(owner, spec)
         known = PlanReference(tuple(site["name"] for site in status.get("sites") or ()), status["planDigest"])
         has_ended = conditions.find_outcome(status.get("conditions") or ()) is not None
-        if has_ended or own(self._caches.plans, owner, naming.plan(owner.name)) is not None:
+        cached = own(self._caches.plans, owner, naming.plan(owner.name))
+        if has_ended or (cached is not None and self._stored.get(owner.key) == (cached.uid, known.digest)):
             return known
-        # Somebody deleted the ConfigMap. The plan must come out as it was.
-        again = await self._load_or_make(owner, spec.model_copy(update={"sites": SiteSelection(names=known.sites)}))
-        if isinstance(again, Problem):
-            return PlanReference(known.sites, known.digest, lost=again)
-        if again.digest != known.digest:
-            text = f'the ConfigMap "{naming.plan(owner.name)}" was deleted and cannot be restored'
-            return PlanReference(known.sites, known.digest, lost=Problem("PlanLost", text))
-        return again
+        found = await self._load(owner)
+        if found is None:
+            return await self._restore(owner, spec, known)
+        if isinstance(found, Problem):
+            return replace(known, lost=found)
+        if _digest(found["plan.json"]) != known.digest:
+            text = f'the ConfigMap "{naming.plan(owner.name)}" holds another plan than the job began with; delete it'
+            return replace(known, lost=Problem("PlanLost", text))
+        return replace(known, text=found["plan.json"])
 
     async def text(self, owner: Owner, plan: PlanReference) -> str:
         if plan.text is not None:
@@ -69,27 +92,83 @@ class Planner:
         return str(found["data"]["plan.json"])
 
     async def _load_or_make(self, owner: Owner, spec: FederatedJobSpec) -> PlanReference | Problem:
+        files = await self._load(owner)
+        if files is None:
+            files = await self._make(owner, spec)
+            if not isinstance(files, Problem):
+                await self._store(owner, files)
+        return files if isinstance(files, Problem) else _reference(files)
+
+    async def _load(self, owner: Owner) -> Mapping[str, str] | Problem | None:
+        """Return the files of the job's ConfigMap; None if there is none."""
         name = naming.plan(owner.name)
         found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, name)
-        if found is not None:
-            if (found["metadata"].get("labels") or {}).get(naming.LABEL_UID) != owner.uid:
-                return Problem("NameTaken", f'the ConfigMap "{name}" belongs to something else; delete or rename it')
-            return _reference(found["data"]["plan.json"])
+        if found is None:
+            return None
+        if (found["metadata"].get("labels") or {}).get(naming.LABEL_UID) != owner.uid:
+            return Problem("NameTaken", f'the ConfigMap "{name}" belongs to something else; delete or rename it')
+        self._stored[owner.key] = found["metadata"]["uid"], _digest(found["data"]["plan.json"])
+        return dict(found["data"])
+
+    async def _store(self, owner: Owner, files: Mapping[str, str]) -> None:
+        manifest = child_manifest(kinds.CONFIG_MAP, owner, naming.plan(owner.name), immutable=True, data=dict(files))
+        stored = await self._client.apply(kinds.CONFIG_MAP, manifest, force=False)
+        self._stored[owner.key] = stored["metadata"]["uid"], _digest(files["plan.json"])
+
+    async def _restore(self, owner: Owner, spec: FederatedJobSpec, known: PlanReference) -> PlanReference:
+        """Store a deleted plan again, but only with the bytes that it had."""
+        text = await self._copy_in_site_jobs(owner, known.digest)
+        if text is None:
+            made = await self._make(owner, spec.model_copy(update={"sites": SiteSelection(names=known.sites)}))
+            text = None if isinstance(made, Problem) else made["plan.json"]
+        if text is None or _digest(text) != known.digest:
+            message = f'the ConfigMap "{naming.plan(owner.name)}" was deleted, and what it was made from has changed'
+            return replace(known, lost=Problem("PlanLost", message))
+        await self._store(owner, {"plan.json": text})
+        return replace(known, text=text)
+
+    async def _copy_in_site_jobs(self, owner: Owner, digest: str) -> str | None:
+        selector = {"labelSelector": f"{naming.LABEL_UID}={owner.uid}"}
+        for site_job in self._caches.site_jobs.of(owner.key):
+            async for page, _ in self._client.pages(kinds.SITE_JOB, site_job.namespace, selector):
+                for each in page:
+                    if _digest(each["spec"]["plan"]) == digest:
+                        return str(each["spec"]["plan"])
+        return None
+
+    async def _make(self, owner: Owner, spec: FederatedJobSpec) -> Mapping[str, str] | Problem:
+        """Return the files of a new plan's ConfigMap."""
         weights = self._initial_weights(owner, spec)
         if isinstance(weights, Problem):
             return weights
         metadata = Metadata(name=owner.name, namespace=owner.namespace, uid=owner.uid)
         job = FederatedJob(api_version=API_VERSION, kind="FederatedJob", metadata=metadata, spec=spec)
+        labels = {site.name: site.labels for site in self._caches.sites.values()}
         try:
-            labels = {site.name: site.labels for site in self._caches.sites.values()}
+            heartbeats = self._heartbeats(selected_sites(job, labels))
+            shared = shared_data(spec.data.dataset, heartbeats)
+            if spec.model.auto and (missing := shared.missing()):
+                return missing
+            # A site without GPUs would train on its CPU, and every round would wait for it.
+            requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
+            has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
+            job, choices = configured(job, shared.statistics, has_gpu=has_gpu)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
         except UnresolvableError as error:
             return Problem("SpecInvalid", str(error)[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
-        text = plan.model_copy(update={"active_deadline_s": None}).canonical().decode()
-        manifest = child_manifest(kinds.CONFIG_MAP, owner, name, immutable=True, data={"plan.json": text})
-        await self._client.apply(kinds.CONFIG_MAP, manifest, force=False)
-        return _reference(text)
+        files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
+        if choices:
+            files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
+        if (warnings := shared.summary(resamples=plan.training.spacing is not None)) is not None:
+            files["warnings.txt"] = warnings
+        return files
+
+    def _heartbeats(self, sites: tuple[str, ...]) -> dict[str, Heartbeat | None]:
+        """Return the last heartbeat of each site that is not revoked."""
+        revoked = {site.name for site in self._caches.sites.values() if site.revoked}
+        members = (site for site in sites if site not in revoked)
+        return {site: self._caches.heartbeats.get((naming.site_namespace(site), naming.HEARTBEAT)) for site in members}
 
     def _initial_weights(self, owner: Owner, spec: FederatedJobSpec) -> str | Problem | None:
         """Return the SHA-256 of the weights that the job starts from; None for random ones."""
@@ -115,6 +194,20 @@ class Planner:
         return code_of(found.get("data") or {})
 
 
-def _reference(text: str) -> PlanReference:
-    plan = Plan.parse(text.encode())
-    return PlanReference(plan.sites, plan.digest().hex(), text)
+def _digest(plan: str) -> str:
+    return hashlib.sha256(plan.encode()).hexdigest()
+
+
+def _reference(files: Mapping[str, str]) -> PlanReference:
+    plan = Plan.parse(files["plan.json"].encode())
+    notes = PlanNotes(plan.rounds.count, json.loads(files.get("choices.json", "[]")), files.get("warnings.txt"))
+    return PlanReference(plan.sites, plan.digest().hex(), files["plan.json"], notes=notes)
+
+
+def _shown(choice: Choice) -> dict[str, str]:
+    value = choice.value if isinstance(choice.value, str) else json.dumps(choice.value, ensure_ascii=False)
+    return {"field": _shortened(choice.field), "value": _shortened(value), "reason": _shortened(choice.reason)}
+
+
+def _shortened(text: str) -> str:
+    return text if len(text) <= LONGEST_CHOICE else f"{text[: LONGEST_CHOICE - 1]}…"

@@ -6,18 +6,27 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import TYPE_CHECKING
+from typing import get_args
 
 from pydantic import ValidationError
 
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
 from fedward_protocol.bundle import MOST_NBYTES
-from fedward_protocol.plan import Bundle, Evaluation, JobIdentity, Model, Plan, Rounds, Script, secure_quorum
+from fedward_protocol.configuration import Choice, ConfigurationError, configure
+from fedward_protocol.plan import (
+    Bundle,
+    Encoding,
+    Evaluation,
+    JobIdentity,
+    Model,
+    Plan,
+    Rounds,
+    Script,
+    Transport,
+    secure_quorum,
+)
 from fedward_protocol.statistics import Statistics
-
-if TYPE_CHECKING:
-    from fedward_protocol.configuration import Choice
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""
@@ -90,8 +99,6 @@ def configured(
     auto = job.spec.model.auto
     if auto is None:
         return job, ()
-    from fedward_protocol.configuration import ConfigurationError, configure
-
     given = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
     memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     try:
@@ -152,6 +159,9 @@ def resolve(
     if rounds.patience is not None and not evaluation.metric:
         text = "needs spec.evaluation.metric: the metric of the training program that decides which model is better"
         findings.append(FieldError(("spec", "rounds", "patience"), text))
+    if spec.transport.encoding not in get_args(Encoding):
+        text = f"this version cannot send {spec.transport.encoding}; use fp16 or fp32, with compression: zstd"
+        findings.append(FieldError(("spec", "transport", "encoding"), text))
     if job.metadata.uid is None:
         findings.append(FieldError(("metadata", "uid"), "the job has no uid yet"))
     if findings or job.metadata.uid is None:
@@ -174,7 +184,7 @@ def resolve(
         aggregation=spec.aggregation,
         privacy=spec.privacy,
         evaluation=evaluation,
-        transport=spec.transport,
+        transport=Transport.model_validate(spec.transport.model_dump()),
         active_deadline_s=spec.active_deadline_seconds,
     )
     text = plan.canonical().decode()

@@ -12,6 +12,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_operator import naming
+from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.hub import resources
@@ -65,6 +66,7 @@ class HubReconciler:
         await self._delete_site_jobs(key, view.uid if view else None)
         if view is None:
             self._aggregators.forget(key)
+            self._planner.forget(key)
             return None
         job = view.read()
         metadata, status = job["metadata"], job["status"]
@@ -72,6 +74,9 @@ class HubReconciler:
         if "deletionTimestamp" in metadata:
             self._aggregators.forget(key)
             await self._delete_site_jobs(key, None)
+            await self._remove_finalizer(metadata)
+            return None
+        if job["spec"].get("managedBy", deprecated.OPERATOR) != deprecated.OPERATOR:
             return None
         try:
             spec = FederatedJobSpec.model_validate(job["spec"])
@@ -128,6 +133,7 @@ class HubReconciler:
             not_created=refusals[-1].message if refusals else None,
             progress=self._aggregators.progress(owner.key, owner.uid, attempt),
             tracker=self._tracking.observe(owner),
+            new_notes=None if isinstance(plan, Problem) else plan.notes,
         )
 
     async def _apply_children(
@@ -229,6 +235,13 @@ class HubReconciler:
             dismissed = {site.name for site in reported if site.reason == Reason.SITE_REVOKED}
             if sites := seen.revoked - dismissed:
                 await self._aggregators.dismiss(owner.key, owner.uid, sites)
+
+    async def _remove_finalizer(self, metadata: Manifest) -> None:
+        finalizers = metadata.get("finalizers", ())
+        if deprecated.FINALIZER in finalizers:
+            others = [each for each in finalizers if each != deprecated.FINALIZER]
+            changes = {"metadata": {"resourceVersion": metadata["resourceVersion"], "finalizers": others}}
+            await self._client.patch(kinds.FEDERATED_JOB, metadata["namespace"], metadata["name"], changes)
 
     async def _delete_site_jobs(self, key: Key, uid: str | None) -> None:
         """Delete the SiteJobs of all jobs of this name except one, or of all."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from datetime import datetime
+from importlib.metadata import version
 from typing import Any
 
 from fedward_operator import conditions, naming
@@ -13,6 +14,8 @@ from fedward_operator.hub.cache import HEARTBEAT_TIMEOUT, Heartbeat, HubCaches, 
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
+
+_VERSION = version("fedward")
 
 
 def site_status(site: SiteView, heartbeat: Heartbeat | None, now: datetime) -> dict[str, Any]:
@@ -28,6 +31,7 @@ def site_status(site: SiteView, heartbeat: Heartbeat | None, now: datetime) -> d
     document = offer | {
         "cases": offer.get("cases") or None,  # the API server may drop an empty map
         "lastSeen": conditions.show_time(heartbeat.renewed_at) if heartbeat and not finding.holds else None,
+        "hubVersion": _VERSION,
         "observedGeneration": site.generation,
         "conditions": conditions.join(site.status.get("conditions") or (), [finding], site.generation, now),
     }

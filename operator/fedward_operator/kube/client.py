@@ -160,6 +160,11 @@ class Client:
         path = kind.path(manifest["metadata"].get("namespace"), manifest["metadata"]["name"])
         return await self._send("update", "PUT", path, query={"fieldManager": self.manager}, body=manifest)
 
+    async def patch(self, kind: Kind, namespace: str | None, name: str, changes: Mapping[str, Any]) -> Object:
+        """Apply a JSON merge patch."""
+        path = kind.path(namespace, name)
+        return await self._send("patch", "PATCH", path, body=changes, content_type="application/merge-patch+json")
+
     async def token(self, namespace: str, account: str, seconds: int) -> str:
         path, body = SERVICE_ACCOUNT.path(namespace, account, "token"), {"spec": {"expirationSeconds": seconds}}
         answer = await self._send("create", "POST", path, body=body)

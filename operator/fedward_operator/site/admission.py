@@ -96,6 +96,9 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
         yield Rejected("ImageNotAllowed", text)
     yield from violates_privacy(plan, policy.privacy)
     yield from _exceeds_limits(job, policy)
+    yield from _forbidden_tolerations(job, policy)
+    if plan.model.local and policy.state_volume is not None and not policy.state_volume.enabled:
+        yield Rejected("StateVolumeRequired", "the site has no volume that keeps the tensors of model.local")
 
 
 def violates_privacy(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
@@ -122,6 +125,24 @@ def _exceeds_limits(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Reject
     for name, request, limit in _quantities(job, policy):
         if request and limit and parse_quantity(request) > parse_quantity(limit):
             yield Rejected("LimitExceeded", f"the job requests {request} of {name}, the limit is {limit}")
+
+
+def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
+    allowed = policy.allowed_tolerations
+    if allowed is None:
+        return
+    if policy.gpus and job.resources.gpu and job.resources.gpu.count:
+        allowed += policy.gpus.tolerations
+    for index, requested in enumerate(job.pod_template.tolerations):
+        if not any(_covers(each, requested) for each in allowed):
+            text = f"the site does not allow podTemplate.tolerations[{index}]; remove it from the job"
+            yield Rejected("TolerationNotAllowed", text)
+
+
+def _covers(allowed: Toleration, requested: Toleration) -> bool:
+    """Return whether `allowed` tolerates every taint that `requested` does."""
+    covers_value = allowed.operator == "Exists" or (requested.operator == "Equal" and requested.value == allowed.value)
+    return covers_value and allowed.key in (None, requested.key) and allowed.effect in (None, requested.effect)
 
 
 def _quantities(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[tuple[str, str | None, str | None]]:

@@ -54,6 +54,7 @@ class SiteSettings:
     invitation: Path
     gateway_ca: str = "fedward-federation-ca"
     pod_template: Mapping[str, Any] = field(default_factory=dict)
+    storage_class: str | None = None
 
 
 class SiteCaches:

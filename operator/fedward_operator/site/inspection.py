@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
@@ -13,14 +13,16 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_operator import conditions
-from fedward_operator.api.policy import Dataset, InspectedDataset, SitePolicySpec, SitePolicyStatus
+from fedward_operator.api import deprecated
+from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec, SitePolicyStatus
 from fedward_operator.conditions import Finding, StatusWriter, read_time, show_time
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
 from fedward_operator.site import resources
 from fedward_operator.site.cache import PolicyView, SiteCaches, SiteJobView, SiteSettings
-from fedward_protocol.inspection import Inspection
+from fedward_operator.site.sharing import shared_of
+from fedward_protocol.inspection import Inspection, Report, show_counts
 
 _log = logging.getLogger(__name__)
 
@@ -51,6 +53,7 @@ class ObservedDatasets:
     not_created: Mapping[str, str]
     in_use: frozenset[str]
     now: datetime
+    min_cases: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,10 +74,12 @@ class _Step:
     again_s: float | None = None
 
 
-def basis_of(dataset: Dataset, inspect: str) -> str:
+def basis_of(dataset: Dataset, inspect: str, min_cases: int = 0) -> str:
     """Return a digest of what an inspection is about; a new one is due when it changes."""
     volume = dataset.volume.model_dump(mode="json")
     content = [dataset.name, volume, dataset.format, inspect, *dataset.supplemental_groups]
+    if dataset.share == "statistics":
+        content += [dataset.share, min_cases]
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
 
 
@@ -85,7 +90,7 @@ def decide(seen: ObservedDatasets) -> InspectionDecision:
     due: list[tuple[str, Dataset]] = []
     delete: list[JobView] = []
     for dataset in seen.datasets:
-        basis = basis_of(dataset, seen.inspect)
+        basis = basis_of(dataset, seen.inspect, seen.min_cases)
         job = jobs.pop(basis, None)
         step = _next_step(dataset, basis, job, seen)
         steps.append(step)
@@ -139,15 +144,9 @@ def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _S
 
 def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: ObservedDatasets) -> _Step:
     pods = sorted(seen.pods.get(job.uid, ()), key=lambda each: each.created, reverse=True)
-    report = next((report for report in (Inspection.read(each.report) for each in pods) if report), None)
-    if report is not None and report.obstacle is not None:
-        return _Step(_failed(before, Problem(report.obstacle, report.summary()), ended))
+    report = next((report for report in (Report.read(each.report) for each in pods) if report), None)
     if report is not None:
-        counts = {"cases": report.cases, "labelled": report.labelled, "complete": report.complete}
-        problems = report.problems or None
-        return _Step(
-            InspectedDataset(name=before.name, basis=before.basis, problems=problems, inspected_at=ended, **counts)
-        )
+        return _Step(_reported(before, report, ended))
     problem = diagnose(pods, seen.not_created.get(job.uid)) if job.failed else None
     if problem is None:
         left = ((read_time(ended) or seen.now) + _REPORT_WITHIN - seen.now).total_seconds()
@@ -156,6 +155,23 @@ def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: Obser
         reason, message = job.failed or ("ReportMissing", "the inspection ended without a valid report")
         problem = Problem(reason or "BackoffLimitExceeded", message)
     return _Step(_failed(before, problem, ended))
+
+
+def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDataset:
+    found = report.inspection
+    if found.obstacle is not None:
+        return _failed(before, Problem(found.obstacle, found.summary()), at)
+    return InspectedDataset(
+        name=before.name,
+        basis=before.basis,
+        cases=found.cases,
+        labelled=found.labelled,
+        complete=found.complete,
+        problems=found.problems or None,
+        warnings=dict(report.warnings) or None,
+        shared=SharedDataset(name=before.name, statistics=report.statistics) if report.statistics else None,
+        inspected_at=at,
+    )
 
 
 def _in_progress(before: InspectedDataset, reason: str) -> InspectedDataset:
@@ -170,7 +186,27 @@ def _failed(before: InspectedDataset, problem: Problem, at: str) -> InspectedDat
     )
 
 
-def datasets_condition(results: Sequence[InspectedDataset]) -> Finding:
+def _with_shared(spec: SitePolicySpec, results: Sequence[InspectedDataset]) -> tuple[InspectedDataset, ...]:
+    return tuple(
+        result.model_copy(update={"shared": shared_of(dataset, result, spec.privacy.min_cases)})
+        for dataset, result in zip(spec.datasets, results, strict=True)
+    )
+
+
+def _warnings(results: Sequence[InspectedDataset], datasets: Sequence[Dataset]) -> Iterator[str]:
+    requested = {dataset.name for dataset in datasets if dataset.share == "statistics"}
+    for each in results:
+        if each.warnings:
+            yield f"{each.name}: {show_counts(each.warnings)}"
+        if each.name in requested and each.cases is not None and not (each.shared and each.shared.statistics):
+            yield (
+                f"{each.name}: no statistics to share; they need at least minCases usable patients, a format other "
+                "than files, a trainer image of the operator's version, and label names that compress to 7 kB"
+            )
+
+
+def datasets_condition(results: Sequence[InspectedDataset], datasets: Sequence[Dataset] = ()) -> Finding:
+    warnings = list(_warnings(results, datasets))
     failed = [each for each in results if each.reason is not None and each.reason not in _IN_PROGRESS]
     texts = [f"{each.name}: {each.message or each.reason}" for each in failed]
     for each in results:
@@ -179,10 +215,10 @@ def datasets_condition(results: Sequence[InspectedDataset]) -> Finding:
             texts.append(f"{each.name}: {Inspection(problems=each.problems, **counts).summary()}")
     if texts:
         reason = failed[0].reason if failed else None
-        return Finding("DatasetsValid", False, reason or "ProblemsFound", "; ".join(texts))
+        return Finding("DatasetsValid", False, reason or "ProblemsFound", "; ".join(texts + warnings))
     if waiting := [each.name for each in results if each.cases is None]:
         return Finding("DatasetsValid", None, "Inspecting", ", ".join(waiting))
-    return Finding("DatasetsValid", True, "NothingWrong")
+    return Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", "; ".join(warnings))
 
 
 def last_results(policy: PolicyView) -> dict[str, InspectedDataset]:
@@ -231,12 +267,29 @@ class PolicyReconciler:
         results = last_results(policies[0]) if len(policies) == 1 else {}
         return {name: each.cases for name, each in results.items() if each.cases is not None}
 
+    def shared(self, spec: SitePolicySpec | None) -> dict[str, SharedDataset]:
+        """Return what the hub may receive under the policy in force, whose status may still be the previous one's."""
+        if spec is None:
+            return {}
+        (policy,) = self._caches.policies.values()
+        results = {each.basis: each for each in last_results(policy).values()}
+        shared = {}
+        for dataset in spec.datasets:
+            basis = basis_of(dataset, policy.inspect, spec.privacy.min_cases)
+            result = results.get(basis) or InspectedDataset(name=dataset.name, basis=basis)
+            if found := shared_of(dataset, result, spec.privacy.min_cases):
+                shared[dataset.name] = found
+        return shared
+
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a policy; return the seconds after which to do so again."""
         policy = self._caches.policies.get((self._settings.namespace, name))
         if policy is None:
             return None
-        results, again_s = tuple(last_results(policy).values()), None
+        # A policy that is not in force shares nothing. Its statistics are computed again afterwards.
+        kept = (each for each in last_results(policy).values() if not (each.shared and each.shared.statistics))
+        results = tuple(each.model_copy(update={"shared": None}) for each in kept)
+        again_s = None
         try:
             spec = SitePolicySpec.model_validate(policy.spec)
         except ValidationError as error:
@@ -249,7 +302,9 @@ class PolicyReconciler:
                 findings = [Finding("Ready", False, "MultipleSitePolicies", text)]
             else:
                 results, again_s = await self._inspect(policy, spec)
-                findings = [Finding("Ready", True, "PolicyValid"), datasets_condition(results)]
+                results = _with_shared(spec, results)
+                outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
+                findings = [Finding("Ready", True, "PolicyValid", outdated), datasets_condition(results, spec.datasets)]
         findings.append(self._connection())
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}
@@ -264,7 +319,7 @@ class PolicyReconciler:
             await self._client.delete(kinds.JOB, job.namespace, job.name, job.uid)
         if decision.start is None:
             return decision.results, decision.again_s
-        basis = basis_of(decision.start, policy.inspect)
+        basis = basis_of(decision.start, policy.inspect, spec.privacy.min_cases)
         manifest = resources.inspection_job(policy, spec, decision.start, basis, self._settings)
         try:
             # The network policy first: the pod reads patient data.
@@ -295,4 +350,5 @@ class PolicyReconciler:
             not_created={uid: found[-1].message for uid, found in refusals.items() if found},
             in_use=frozenset(job.spec["dataset"] for job in running if job is not None),
             now=self._now(),
+            min_cases=spec.privacy.min_cases,
         )

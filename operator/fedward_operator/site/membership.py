@@ -160,6 +160,7 @@ class Membership:
         self.condition = Finding("Connected", None, "Pending")
         self.certificate_expires: datetime | None = None
         self._token = self._trusted = self._announced = ""
+        self._token_warning = ""
 
     def _client(self, token: str) -> Client:
         """Return a client of the hub's API server, which the ingress proxy selects by TLS server name."""
@@ -178,11 +179,11 @@ class Membership:
 
     def _report(self, error: Exception | None) -> None:
         """Update the condition, and log each new problem once."""
-        reason, message = "Connected", ""
+        reason, message = "Connected", self._token_warning
         if error is not None:
             reason, message = _explain(error), str(error)
-        if reason != self.condition.reason:
-            level = logging.WARNING if error else logging.INFO
+        if reason != self.condition.reason or (error is None and message != self.condition.message):
+            level = logging.WARNING if message else logging.INFO
             _log.log(level, "connection to the hub: %s", reason, extra={"error": message})
             self.condition = Finding("Connected", error is None, reason, message)
             self._changed()
@@ -240,6 +241,7 @@ class Membership:
         self.certificate_expires = certificate.ends
         if token != self._token:
             self._token = token
+            self._token_warning = _warn_if_shortened(read_token(token)[0])
             self.hub.configuration.api_key["BearerToken"] = f"Bearer {token}"
             self.joined.set()
         await self._end_invitation()
@@ -311,12 +313,12 @@ class Membership:
                 self._report(NotAdmittedError("ApprovalPending", text))
             await asyncio.sleep(RETRY_S)
 
-    async def send_heartbeats(self, offer: Callable[[], dict[str, Any]]) -> None:
-        """Renew the site's Lease at the hub, with what `offer` returns."""
+    async def send_heartbeats(self, offer: Callable[[], dict[str, Any]], statistics: Callable[[], str] = str) -> None:
+        """Renew the site's Lease at the hub, with what `offer` and `statistics` return."""
         while True:
             try:
                 async with asyncio.timeout(HEARTBEAT_S):  # a connection may break without an error
-                    lease = await self.hub.apply(kinds.LEASE, self._lease(offer()))
+                    lease = await self.hub.apply(kinds.LEASE, self._lease(offer(), statistics()))
                 self._announced = (lease["metadata"].get("annotations") or {}).get(naming.AUTHORITY, "")
                 if self._is_outdated():
                     self._renew_now.set()  # the hub has a new CA
@@ -330,13 +332,17 @@ class Membership:
                 continue
             await asyncio.sleep(HEARTBEAT_S)
 
-    def _lease(self, offer: Mapping[str, Any]) -> dict[str, Any]:
+    def _lease(self, offer: Mapping[str, Any], statistics: str) -> dict[str, Any]:
         expires = {"certificateExpires": show_time(self.certificate_expires)} if self.certificate_expires else {}
         metadata = {
             "namespace": self._namespace,
             "name": naming.HEARTBEAT,
             "labels": {naming.LABEL_COMPONENT: "site"},
-            "annotations": {naming.OFFER: json.dumps({**offer, **expires}, separators=(",", ":"))},
+            "annotations": {
+                naming.OFFER: json.dumps({**offer, **expires}, separators=(",", ":")),
+                naming.STATISTICS: statistics,
+                naming.TRUSTED: self._trusted,
+            },
         }
         spec = {
             "holderIdentity": self._settings.site,
@@ -344,6 +350,17 @@ class Membership:
             "renewTime": self._now().strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
         }
         return kinds.LEASE.manifest(metadata, spec=spec)
+
+
+def _warn_if_shortened(token: Validity) -> str:
+    life_s = (token.ends - token.begins).total_seconds()
+    if life_s > _TOKEN_S - 60:
+        return ""
+    outage_s = (token.ends - token.renewal).total_seconds()
+    return (
+        f"the hub's API server limits tokens to {life_s / 3600:.3g} hours: after {outage_s / 3600:.3g} hours without "
+        "the hub, the site may need a new invitation"
+    )
 
 
 def _explain(error: Exception) -> str:
@@ -355,7 +372,11 @@ def _explain(error: Exception) -> str:
 def offer_of(policy: SitePolicySpec | None, cases: Mapping[str, int]) -> dict[str, Any]:
     """Return what the hub may know of the site: version, GPUs, and datasets as far as the policy shares them."""
     datasets, min_cases = (policy.datasets, policy.privacy.min_cases) if policy else ((), 0)
-    counted = [each.name for each in datasets if each.share == "counts" and cases.get(each.name, -1) >= min_cases]
+    counted = [
+        each.name
+        for each in datasets
+        if each.share in ("counts", "statistics") and cases.get(each.name, -1) >= min_cases
+    ]
     return {
         "version": version("fedward"),
         "gpus": policy.gpus.count if policy and policy.gpus else 0,

@@ -1,13 +1,48 @@
-"""Copy SiteJobs from the hub, and their statuses to it."""
+"""Copy SiteJobs from the hub, and their statuses to it. `status_for_hub` decides what leaves the hospital."""
 
 from __future__ import annotations
 
-import json
+from collections.abc import Mapping
+from typing import Any
 
-from fedward_operator import naming
+from fedward_operator import conditions, naming
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.site.cache import SiteCaches, SiteJobView, SiteSettings
+from fedward_protocol.reasons import Reason, describe
+
+_FIELDS = ("attempt", "state", "approvalDigest", "startedAt")
+_CONDITION_FIELDS = ("type", "status", "reason", "lastTransitionTime")
+_FIXED_SENTENCES = ("Suspended", "WaitingForTurn", "Completed", "NodeRestarted", "EvictedTooOften")
+"""Reasons whose message the reconciler writes without any text from the cluster."""
+_WITHHELD = "the details stay at the hospital, in kubectl describe sjob"
+
+
+def status_for_hub(status: Mapping[str, Any], generation: int) -> dict[str, Any]:
+    """Rebuild a SiteJob's status field by field, without names of staff and without the cluster's messages.
+
+    Those of scheduler, kubelet, registry and webhooks can name nodes, addresses, paths and people.
+    """
+    sent = {name: status[name] for name in _FIELDS if name in status} | {"observedGeneration": generation}
+    if "conditions" not in status:
+        return sent
+    verdict = conditions.find(status["conditions"], "Admitted") or {}
+    sent["conditions"] = [
+        {name: each[name] for name in _CONDITION_FIELDS}
+        | {"observedGeneration": generation, "message": _message_for_hub(each, verdict)}
+        for each in status["conditions"]
+    ]
+    sent["message"] = (conditions.find(sent["conditions"], "Running") or {}).get("message", "")[:2048]
+    return sent
+
+
+def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -> str:
+    reason = condition["reason"]
+    message: str = condition.get("message", "")
+    # The admission rules write their messages for the researcher, from the job and the policy alone.
+    if not message or message == verdict.get("message") or reason in _FIXED_SENTENCES:
+        return message
+    return describe(Reason(reason)) if reason in tuple(Reason) else _WITHHELD
 
 
 class Mirror:
@@ -43,10 +78,7 @@ class Mirror:
         self._caches.site_jobs.put(await self._client.apply(kinds.SITE_JOB, manifest))
 
     async def _copy_status(self, source: SiteJobView, copy: SiteJobView) -> None:
-        status = json.loads(json.dumps(copy.status))
-        status.pop("approval", None)  # the names of the hospital's staff stay there
-        for each in (status, *status.get("conditions", ())):
-            each["observedGeneration"] = copy.hub_generation
+        status = status_for_hub(copy.status, copy.hub_generation)
         if status == source.status:
             return
         metadata = {"namespace": self._hub_namespace, "name": source.name, "uid": source.uid}

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any
 
@@ -39,6 +39,8 @@ from fedward_protocol.reasons import Reason
 _log = logging.getLogger(__name__)
 
 _RETRY_REFUSED_S = 30.0
+_REPLACE_AFTER = timedelta(minutes=1)
+_EVICTIONS_WITHIN = timedelta(days=1)
 _BLOCKED = ("AdmissionRefused", "NotCreated", "JobTokenTooLong")
 """States of jobs whose trainer cannot be created; other jobs need not wait for them."""
 
@@ -78,6 +80,10 @@ class SiteJobReconciler:
             if refused is not None:
                 seen = self._observe(job, spec, policy, refused)
                 decision = decide(seen)
+        elif decision.replaces_trainer and seen.trainer is not None:
+            await self._client.delete(kinds.JOB, seen.trainer.namespace, seen.trainer.name, seen.trainer.uid)
+        elif decision.stage is SiteJobStage.FAILED and find_outcome(job.status, spec.attempt):
+            await self._stop(name)  # only once the failure is recorded: the evicted pods go with their Job
         elif decision.stage in (SiteJobStage.REFUSED, SiteJobStage.WAITING, SiteJobStage.SUSPENDED):
             await self._stop(name)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
@@ -137,12 +143,13 @@ class SiteJobReconciler:
         caches, settings, now = self._caches, self._settings, self._now()
         basis = resources.basis_of(spec, policy, admitted)
         trainers, state = caches.trainers.of(job.name), caches.claims.get((settings.namespace, naming.state(job.name)))
+        volume = resources.state_volume(spec, policy, settings)
         try:
             for each in trainers:
                 # An earlier attempt, one that was started under other rules, or that of a deleted job with this name.
                 if not each.deleting and (each.attempt != spec.attempt or each.basis != basis):
                     await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
-            if policy.state_volume and state is not None and state.controller != job.uid:
+            if volume and state is not None and state.controller != job.uid:
                 return Problem("VolumePending", "the volume of a deleted job with this name is being deleted")
             writes = []
             token = caches.tokens.get((settings.namespace, naming.job_token(job.name)))
@@ -151,8 +158,8 @@ class SiteJobReconciler:
             if token is None or token.basis != token_basis or token.renew_after <= conditions.show_time(now):
                 secret = resources.token_secret(job, spec, policy, token_basis, self._key, settings, now)
                 writes.append(self._apply("tokens", kinds.SECRET, secret))
-            if policy.state_volume and state is None:
-                claim = resources.state_claim(job, policy.state_volume, settings)
+            if volume and state is None:
+                claim = resources.state_claim(job, volume, settings)
                 writes.append(self._apply("claims", kinds.CLAIM, claim))
             if not any(each.attempt == spec.attempt for each in trainers):
                 writes.append(self._start(resources.trainer_job(job, spec, admitted, policy, basis, settings)))
@@ -233,6 +240,7 @@ class SiteJobDecision:
     stage: SiteJobStage
     reason: Problem | None
     again_s: float | None = None
+    replaces_trainer: bool = False
 
 
 def decide(seen: ObservedSiteJob) -> SiteJobDecision:
@@ -268,8 +276,12 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
         return None
     if job.complete:
         return SiteJobDecision(SiteJobStage.COMPLETED, Problem("Completed", "the trainer has finished"))
+    pods = [pod for pod in seen.pods if pod.controller == job.uid]
     if job.failed is None:
-        return None
+        return _evicted_too_often(seen, pods)
+    lost = sum(pod.lost_with_node for pod in pods)
+    if job.failed[0] == "BackoffLimitExceeded" and lost and job.failures - lost <= seen.spec.backoff_limit:
+        return _replace(job, seen.now)
     problem = diagnose(seen.pods, seen.not_created)
     reason, message = job.failed
     if reason == "PodFailurePolicy":
@@ -277,6 +289,23 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
     return SiteJobDecision(
         SiteJobStage.FAILED, Problem(reason or "BackoffLimitExceeded", problem.message if problem else message)
     )
+
+
+def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJobDecision | None:
+    """Fail a trainer that keeps exhausting its node; a podFailurePolicy cannot tell that from a drained node."""
+    since = conditions.show_time(seen.now - _EVICTIONS_WITHIN)
+    evictions = sum(pod.exhausted_node and pod.created >= since for pod in pods)
+    if evictions <= max(seen.spec.backoff_limit, 1):
+        return None
+    text = f"the trainer's node ran out of memory or disk {evictions} times in a day; set resources.memory in the job"
+    return SiteJobDecision(SiteJobStage.FAILED, Problem("EvictedTooOften", text))
+
+
+def _replace(job: JobView, now: datetime) -> SiteJobDecision:
+    """Replace a Job whose retries its node used up, at most once a minute."""
+    why = Problem("NodeRestarted", "the trainer's node restarted or did not admit it; a new trainer follows")
+    left_s = ((conditions.read_time(job.created) or now) + _REPLACE_AFTER - now).total_seconds()
+    return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)
 
 
 def build_status(
@@ -294,6 +323,7 @@ def build_status(
         "message": reason.message[:2048] if reason else "",
         "approvalDigest": approval_digest,
         "approval": approval,
+        "approvedDigest": approval_digest if approval else None,
         "startedAt": started,
         "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
     }

@@ -21,10 +21,11 @@ from fedward_operator.api.policy import Dataset, GpuAllocation, SitePolicySpec, 
 from fedward_operator.conditions import show_time
 from fedward_operator.kube import kinds
 from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
-from fedward_operator.site.admission import Admitted, find_approval
+from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
 from fedward_operator.site.cache import PolicyView, SiteJobView, SiteSettings
+from fedward_protocol.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
 from fedward_protocol.job_token import Budget, JobToken, sign
-from fedward_protocol.plan import JobIdentity
+from fedward_protocol.plan import JobIdentity, Plan
 
 Manifest = dict[str, Any]
 
@@ -33,6 +34,9 @@ REFUSED = 4
 
 INSPECTION = "inspection"
 """Component of the pods that inspect datasets."""
+
+_COPY_PART = "import os, shutil, sys; os.path.exists(sys.argv[1]) and shutil.copyfile(*sys.argv[1:])"
+"""Not a subcommand, so that it works in trainer images of every version."""
 
 _CHECKPOINT_S = 120
 _TOKEN_LIFE, _CLOCK_SKEW = timedelta(days=30), timedelta(minutes=5)
@@ -51,6 +55,16 @@ def _owned(
     references = [owner_kind.owner_reference(owner.name, owner.uid)]
     metadata = {"namespace": settings.namespace, "name": name, "labels": dict(labels), "ownerReferences": references}
     return kind.manifest(metadata, **content)
+
+
+def state_volume(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> StateVolume | None:
+    """Return the claim of an admitted trainer: the policy's, or by default one where losing the state does harm."""
+    if policy.state_volume is not None:
+        return policy.state_volume if policy.state_volume.enabled else None
+    # A round longer than a window would never end, and local tensors would start again from their initial values.
+    if policy.schedule is not None or Plan.parse(job.plan.encode()).model.local:
+        return StateVolume(storage_class_name=settings.storage_class or None)
+    return None
 
 
 def state_claim(owner: SiteJobView, volume: StateVolume, settings: SiteSettings) -> Manifest:
@@ -138,16 +152,21 @@ def trainer_job(
         "backoffLimit": job.backoff_limit,
         "podReplacementPolicy": "Failed",
         "podFailurePolicy": failure_policy({"trainer": REFUSED}),
-        "template": _trainer_pod(owner, labels, admitted, policy, settings),
+        "template": _trainer_pod(owner, labels, admitted, policy, state_volume(job, policy, settings), settings),
     }
     return _owned(kinds.JOB, naming.trainer_job(owner.name, job.attempt), owner, labels, settings, spec=spec)
 
 
 def _trainer_pod(
-    owner: SiteJobView, labels: Mapping[str, str], admitted: Admitted, policy: SitePolicySpec, settings: SiteSettings
+    owner: SiteJobView,
+    labels: Mapping[str, str],
+    admitted: Admitted,
+    policy: SitePolicySpec,
+    claim: StateVolume | None,
+    settings: SiteSettings,
 ) -> Manifest:
     state: Manifest = {"emptyDir": {}}
-    if policy.state_volume is not None:
+    if claim is not None:
         state = {"persistentVolumeClaim": {"claimName": naming.state(owner.name)}}
     # /dev/shm, where data loaders exchange batches, has only 64 MiB by default.
     memory = admitted.resources.get("memory")
@@ -166,7 +185,7 @@ def _trainer_pod(
         ],
     )
     trainer["resources"] = _resources(admitted)
-    trainer["env"] = list(_environment(admitted))
+    trainer["env"] = list(_environment(admitted, policy, claim))
     # Never the end of the log, which may contain patients' names: the SiteJob's status is sent to the hub.
     trainer["terminationMessagePolicy"] = "File"
     # Some network plugins apply policies only after a pod has started. The researcher's code must not start before.
@@ -197,7 +216,20 @@ def _trainer_pod(
     }
     classes = {"runtimeClassName": admitted.runtime_class_name, "priorityClassName": admitted.priority_class_name}
     pod["spec"] |= {name: value for name, value in classes.items() if value}
+    _prefer_node_of_claim(pod, admitted.volume)
     return pod
+
+
+def _prefer_node_of_claim(pod: Manifest, volume: Volume) -> None:
+    """Place a pod beside others that read the same claim: a ReadWriteOnce volume attaches to one node at a time."""
+    if volume.persistent_volume_claim is None:
+        return
+    # A claim's name can be too long for a label.
+    label = {naming.LABEL_CLAIM: hashlib.sha256(volume.persistent_volume_claim.claim_name.encode()).hexdigest()[:32]}
+    term = {"labelSelector": {"matchLabels": label}, "topologyKey": "kubernetes.io/hostname"}
+    preference = {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 100, "podAffinityTerm": term}]}
+    pod["metadata"]["labels"] |= label
+    pod["spec"]["affinity"] = {**(pod["spec"].get("affinity") or {}), "podAffinity": preference}
 
 
 def _placement(node_selector: Mapping[str, str], tolerations: Sequence[Toleration]) -> Manifest:
@@ -206,13 +238,18 @@ def _placement(node_selector: Mapping[str, str], tolerations: Sequence[Toleratio
     return {"nodeSelector": dict(node_selector), "tolerations": dumped}
 
 
-def _environment(admitted: Admitted) -> Iterator[Manifest]:
+def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume | None) -> Iterator[Manifest]:
     if cpu := admitted.resources.get("cpu"):
         # Libraries would start a thread for each core of the node.
         yield {"name": "OMP_NUM_THREADS", "value": str(math.ceil(parse_quantity(cpu)))}
     if not admitted.gpus:
         # Otherwise an image may request all GPUs of the node from NVIDIA's runtime.
         yield {"name": "NVIDIA_VISIBLE_DEVICES", "value": "void"}
+    elif not policy.cpu_fallback:
+        yield {"name": "FEDWARD_GPUS", "value": str(sum(admitted.gpus.values()))}
+    if size := claim.size if claim else admitted.resources.get("ephemeral-storage"):
+        # The free space that a pod sees may be the node's. The other half is for models and checkpoints.
+        yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(parse_quantity(size) / 2))}
 
 
 def _resources(admitted: Admitted) -> Manifest:
@@ -253,24 +290,26 @@ def _network_policy(name: str, component: str, egress: Sequence[Manifest], setti
 def inspection_job(
     owner: PolicyView, policy: SitePolicySpec, dataset: Dataset, basis: str, settings: SiteSettings
 ) -> Manifest:
-    container = restricted_container(
-        INSPECTION,
-        settings.trainer_image,
-        ["inspect", "--data", "/data", "--format", dataset.format or "auto"],
-        mounts=[mount("data", read=True)],
-    )
-    container["terminationMessagePolicy"] = "File"  # the report, never the end of the log
+    *first, last = _inspection_containers(dataset, policy.privacy.min_cases, settings)
+    volumes = [{"name": "data", **_data_volume(dataset.volume)}]
+    if first:
+        volumes.append({"name": "report", "emptyDir": {}})
     labels = {naming.LABEL_COMPONENT: INSPECTION, naming.LABEL_DATASET: dataset.name, naming.LABEL_BASIS: basis}
     pod = restricted_pod(
         settings.pod_template,
         labels,
-        containers=[container],
-        volumes=[{"name": "data", **_data_volume(dataset.volume)}],
+        init_containers=first,
+        containers=[last],
+        volumes=volumes,
         supplemental_groups=dataset.supplemental_groups,
     )
     # On the nodes of trainers: a hostPath may not exist on others.
     gpus = policy.gpus or GpuAllocation()
-    pod["spec"] |= _placement(gpus.node_selector, gpus.tolerations)
+    # Clusters add these tolerations only to pods that request the resource.
+    taints = sorted({gpus.resource, gpu_resource(gpus)}) if policy.gpus else []
+    automatic = [Toleration(key=key, operator="Exists", effect="NoSchedule") for key in taints]
+    pod["spec"] |= _placement(gpus.node_selector, (*gpus.tolerations, *automatic))
+    _prefer_node_of_claim(pod, dataset.volume)
     spec = {
         "backoffLimit": 2,
         "activeDeadlineSeconds": 4 * 3600,  # some ten thousand cases
@@ -279,3 +318,25 @@ def inspection_job(
         "template": pod,
     }
     return _owned(kinds.JOB, naming.inspection_job(dataset.name, basis), owner, labels, settings, spec=spec)
+
+
+def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSettings) -> list[Manifest]:
+    """Return containers that run one after the other; their termination messages together are the report."""
+    container = restricted_container(
+        INSPECTION,
+        settings.trainer_image,
+        ["inspect", "--data", "/data", "--format", dataset.format or "auto"],
+        mounts=[mount("data", read=True)],
+    )
+    container["terminationMessagePolicy"] = "File"  # the report, never the end of the log
+    container["env"] = [{"name": MIN_CASES_VARIABLE, "value": str(min_cases)}]
+    if dataset.share != "statistics":
+        return [container]
+    container["env"].append({"name": PARTS_VARIABLE, "value": "/report"})
+    container["volumeMounts"].append(mount("report"))
+    containers = [container]
+    for number in range(1, REPORT_PARTS):
+        paths = [f"/report/{number}", "/dev/termination-log"]
+        part = restricted_container(f"report-{number}", settings.trainer_image, paths, [mount("report", read=True)])
+        containers.append(part | {"command": ["python3.11", "-c", _COPY_PART], "terminationMessagePolicy": "File"})
+    return containers

@@ -101,6 +101,13 @@ def view_owned(item: Object) -> OwnedView:
 
 def view_inspection_pod(item: Object) -> PodView:
     """Return the view of an inspection's pod; its owner is the uid of its Job, because names are used again."""
-    states = [each.get("state") or {} for each in (item.get("status") or {}).get("containerStatuses") or ()]
-    report = next((state["terminated"].get("message", "") for state in states if "terminated" in state), "")
-    return replace(view_pod(item), owner=controller_of(item["metadata"]), report=report)
+    status = item.get("status") or {}
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    states = [each.get("state") or {} for each in containers]
+    messages = [state["terminated"].get("message", "") for state in states if "terminated" in state]
+    pod = view_pod(item)
+    is_whole = len(messages) == len(states) or pod.phase in ("Succeeded", "Failed")
+    # With statistics the inspection is an init container, during which a pod is still pending.
+    has_started = any("running" in state or "terminated" in state for state in states)
+    phase = "Running" if pod.phase == "Pending" and has_started else pod.phase
+    return replace(pod, owner=pod.controller, phase=phase, report="".join(messages) if is_whole else "")

@@ -52,7 +52,8 @@ def test_every_list_string_and_map_is_bounded(kind):
 
 def test_defaults_are_written_as_users_write_them():
     rounds = schema_of(KINDS[0])["properties"]["spec"]["properties"]["rounds"]["properties"]
-    assert (rounds["deadline"]["default"], rounds["grace"]["default"]) == ("30m", "1m")
+    assert rounds["grace"]["default"] == "1m"
+    assert rounds["deadline"]["description"].endswith('Default: "30m"')
 
 
 def test_a_union_validates_which_fields_its_variants_have():

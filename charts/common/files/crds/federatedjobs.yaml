@@ -66,6 +66,10 @@ spec:
             - data
             - sites
             properties:
+              managedBy:
+                type: string
+                description: Deprecated. The hub ignores a job that names another controller than fedward.io/operator
+                maxLength: 253
               model:
                 type: object
                 description: Model to train
@@ -802,11 +806,14 @@ spec:
                 properties:
                   encoding:
                     type: string
-                    description: How numbers are written in an update
+                    description: How numbers are written in an update; a job with bf16, int8 or sparse does not start
                     default: fp32
                     enum:
                     - fp32
                     - fp16
+                    - bf16
+                    - int8
+                    - sparse
                   compression:
                     type: string
                     description: How chunks are compressed
@@ -857,6 +864,11 @@ spec:
                     type: object
                     description: GPUs
                     properties:
+                      resource:
+                        type: string
+                        description: 'Deprecated and without effect: the site''s policy names the resource'
+                        pattern: ^[a-z0-9]([-a-z0-9.]{0,243}[a-z0-9])?/[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                        maxLength: 309
                       count:
                         type: integer
                         description: Number of GPUs; the site's policy selects their kind
@@ -1010,7 +1022,7 @@ spec:
               metrics:
                 type: object
                 description: Means over the cases of all sites, of the last evaluated model
-                maxProperties: 64
+                maxProperties: 1088
                 additionalProperties:
                   type: number
               score:
@@ -1031,6 +1043,30 @@ spec:
                     type: string
                     description: SHA-256 of its safetensors file
                     pattern: ^[0-9a-f]{64}$
+              choices:
+                type: array
+                description: What model.auto chose, and why
+                maxItems: 64
+                items:
+                  type: object
+                  description: A setting that model.auto chose.
+                  required:
+                  - field
+                  - value
+                  - reason
+                  properties:
+                    field:
+                      type: string
+                      description: Path in the spec
+                      maxLength: 512
+                    value:
+                      type: string
+                      description: Its value; the plan has a long one in full
+                      maxLength: 512
+                    reason:
+                      type: string
+                      description: Why it was chosen
+                      maxLength: 512
               sites:
                 type: array
                 description: Selected sites
@@ -1074,7 +1110,7 @@ spec:
                       minimum: 0
                     metrics:
                       type: object
-                      description: Metrics of the last model that it evaluated
+                      description: Metrics of the last model that it evaluated; of more than 64, the report has the others
                       maxProperties: 64
                       additionalProperties:
                         type: number
@@ -1129,7 +1165,8 @@ spec:
         x-kubernetes-validations:
         - rule: size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][-a-z0-9]*$')
           message: a job's name has at most 40 characters, starts with a letter and has no dot
-        - rule: '!has(oldSelf.status) || !has(oldSelf.status.planDigest) || ((has(self.spec.model) == has(oldSelf.spec.model)
+        - rule: '!has(oldSelf.status) || !has(oldSelf.status.planDigest) || ((has(self.spec.managedBy) == has(oldSelf.spec.managedBy)
+            && (!has(self.spec.managedBy) || self.spec.managedBy == oldSelf.spec.managedBy)) && (has(self.spec.model) == has(oldSelf.spec.model)
             && (!has(self.spec.model) || (has(self.spec.model.auto) == has(oldSelf.spec.model.auto) && (!has(self.spec.model.auto)
             || self.spec.model.auto == oldSelf.spec.model.auto)) && (has(self.spec.model.network) == has(oldSelf.spec.model.network)
             && (!has(self.spec.model.network) || (has(self.spec.model.network.name) == has(oldSelf.spec.model.network.name)
@@ -1261,10 +1298,14 @@ spec:
             == oldSelf.spec.evaluation.maxMetrics)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
             || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
             (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
-            && (!has(self.spec.resources) || self.spec.resources == oldSelf.spec.resources)) && (has(self.spec.podTemplate)
-            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
-            && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))
-            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
-            == oldSelf.spec.backoffLimit)))'
+            && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
+            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
+            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
+            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
+            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
+            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
+            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
+            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead

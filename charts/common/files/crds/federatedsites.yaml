@@ -79,6 +79,10 @@ spec:
             type: object
             description: Status of a FederatedSite.
             properties:
+              hubVersion:
+                type: string
+                description: Deprecated. Version of the hub's operator
+                maxLength: 64
               observedGeneration:
                 type: integer
                 description: Generation that this status describes

@@ -146,6 +146,11 @@ spec:
                     type: object
                     description: GPUs
                     properties:
+                      resource:
+                        type: string
+                        description: 'Deprecated and without effect: the site''s policy names the resource'
+                        pattern: ^[a-z0-9]([-a-z0-9.]{0,243}[a-z0-9])?/[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                        maxLength: 309
                       count:
                         type: integer
                         description: Number of GPUs; the site's policy selects their kind
@@ -219,6 +224,10 @@ spec:
             type: object
             description: The site's decision, and the state of its trainer.
             properties:
+              approvedDigest:
+                type: string
+                description: Deprecated, see approval. Digest of what was approved
+                pattern: ^[0-9a-f]{64}$
               observedGeneration:
                 type: integer
                 description: Generation that this status describes
@@ -320,10 +329,14 @@ spec:
             || self.spec.planDigest == oldSelf.spec.planDigest)) && (has(self.spec.dataset) == has(oldSelf.spec.dataset) &&
             (!has(self.spec.dataset) || self.spec.dataset == oldSelf.spec.dataset)) && (has(self.spec.image) == has(oldSelf.spec.image)
             && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
-            && (!has(self.spec.resources) || self.spec.resources == oldSelf.spec.resources)) && (has(self.spec.podTemplate)
-            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
-            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
-            == oldSelf.spec.backoffLimit))
+            && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
+            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
+            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
+            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
+            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
+            == oldSelf.spec.podTemplate)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
+            || self.spec.backoffLimit == oldSelf.spec.backoffLimit))
           message: spec is immutable except suspend, attempt, aggregator
         - rule: self.spec.attempt >= oldSelf.spec.attempt
           message: attempt must not decrease

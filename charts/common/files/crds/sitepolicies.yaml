@@ -120,13 +120,15 @@ spec:
                       - files
                     share:
                       type: string
-                      description: 'What the hub can see before a job requests the dataset: nothing, its name, or also its
-                        number of cases. Jobs can request it by name in any case'
+                      description: 'What the hub can see before a job requests the dataset: nothing, its name, also its number
+                        of cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows
+                        it. Jobs can request the dataset by name in any case'
                       default: name
                       enum:
                       - none
                       - name
                       - counts
+                      - statistics
                     supplementalGroups:
                       type: array
                       description: IDs of groups that may read the volume, such as the group of an NFS share
@@ -137,6 +139,9 @@ spec:
                         minimum: 1
                         maximum: 2147483648
                         exclusiveMaximum: true
+                x-kubernetes-validations:
+                - rule: size(self.filter(each, each.share == 'statistics')) <= 16
+                  message: 'at most 16 datasets can have share: statistics'
               approval:
                 type: string
                 description: Whether a person has to approve each job (fedward approve)
@@ -152,6 +157,38 @@ spec:
                 items:
                   type: string
                   pattern: ^[-A-Za-z0-9._:/@*]{1,512}$
+              allowedTolerations:
+                type: array
+                description: Tolerations that a job may request besides those of its GPUs; any if left out, none if empty
+                maxItems: 16
+                items:
+                  type: object
+                  description: A Kubernetes toleration.
+                  properties:
+                    key:
+                      type: string
+                      description: Key of the taint; any if left out
+                      pattern: ^([a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?/)?[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$
+                      maxLength: 317
+                    operator:
+                      type: string
+                      description: Whether value must match
+                      default: Equal
+                      enum: &id001
+                      - Exists
+                      - Equal
+                    value:
+                      type: string
+                      description: Value of the taint
+                      default: ''
+                      pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                    effect:
+                      type: string
+                      description: Effect of the taint; any if left out
+                      enum: &id002
+                      - NoSchedule
+                      - PreferNoSchedule
+                      - NoExecute
               gpus:
                 type: object
                 description: GPUs for each trainer; none if left out
@@ -195,9 +232,7 @@ spec:
                           type: string
                           description: Whether value must match
                           default: Equal
-                          enum:
-                          - Exists
-                          - Equal
+                          enum: *id001
                         value:
                           type: string
                           description: Value of the taint
@@ -206,10 +241,7 @@ spec:
                         effect:
                           type: string
                           description: Effect of the taint; any if left out
-                          enum:
-                          - NoSchedule
-                          - PreferNoSchedule
-                          - NoExecute
+                          enum: *id002
                   runtimeClassName:
                     type: string
                     description: RuntimeClass of pods with a GPU
@@ -219,7 +251,8 @@ spec:
                   message: migProfile goes with the resource nvidia.com/gpu or nvidia.com/gpu.shared only
               cpuFallback:
                 type: boolean
-                description: Run jobs that request a GPU on CPUs if gpus is left out, instead of rejecting them
+                description: Run jobs that request a GPU on CPUs if gpus is left out, instead of rejecting them; and skip
+                  the check that allocated GPUs work
                 default: false
               limits:
                 type: object
@@ -267,9 +300,6 @@ spec:
                     items:
                       type: object
                       description: A time of the week; one that ends before it starts ends on the next day.
-                      required:
-                      - start
-                      - end
                       properties:
                         days:
                           type: array
@@ -294,13 +324,31 @@ spec:
                           type: string
                           description: End time
                           pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                        begins:
+                          type: string
+                          description: 'Deprecated: use start'
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                        ends:
+                          type: string
+                          description: 'Deprecated: use end'
+                          pattern: ^([01][0-9]|2[0-3]):[0-5][0-9]$
+                      x-kubernetes-validations:
+                      - rule: has(self.start) || has(self.begins)
+                        message: start is required
+                      - rule: has(self.end) || has(self.ends)
+                        message: end is required
               stateVolume:
                 type: object
-                description: Keeps a trainer's state if its pod is lost; without it the trainer restarts its round
+                description: Keeps a trainer's state when its pod ends. If left out, trainers get the default claim only under
+                  a schedule or with model.local; others restart their round
                 properties:
+                  enabled:
+                    type: boolean
+                    description: If false, no trainer gets a claim, and jobs with model.local are rejected
+                    default: true
                   size:
                     type: string
-                    description: Size of the claim
+                    description: Size of the claim; prepared cases take half of it at most
                     default: 5Gi
                     pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
                   storageClassName:
@@ -464,6 +512,106 @@ spec:
                       no part. With training.differentialPrivacy these are patients
                     default: 0
                     minimum: 0
+                  floor:
+                    type: array
+                    description: 'Deprecated: use requiredFilters'
+                    maxItems: 16
+                    items:
+                      type: object
+                      properties:
+                        name:
+                          type: string
+                          enum:
+                          - exclude
+                          - gaussianNoise
+                          - normClip
+                          - percentile
+                          - svt
+                          description: Which of them
+                        tensors:
+                          type: array
+                          minItems: 1
+                          maxItems: 64
+                          items:
+                            type: string
+                            maxLength: 256
+                          description: Shell patterns of tensors' names
+                        maxNorm:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: L2 norm that the update is scaled down to before noise is added
+                        multiplier:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Standard deviation of the noise over maxNorm
+                        delta:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          maximum: 1
+                          exclusiveMaximum: true
+                          description: "The \u03B4 for which \u03B5 is stated"
+                        keep:
+                          type: number
+                          maximum: 1
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Share of the parameters that leaves, the largest first
+                        clip:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Bound on the magnitude of what leaves
+                        epsilon1:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Privacy budget of the threshold, per released parameter
+                        epsilon2:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Privacy budget of the comparisons, per released parameter
+                        epsilon3:
+                          type: number
+                          minimum: 0
+                          exclusiveMinimum: true
+                          description: Privacy budget of the released values, per released parameter
+                        threshold:
+                          type: number
+                          minimum: 0
+                          description: Magnitude above which a parameter is released
+                      required:
+                      - name
+                      x-kubernetes-validations:
+                      - rule: '!has(self.clip) || self.name in [''percentile'', ''svt'']'
+                        message: clip goes with name percentile or svt only
+                      - rule: '!has(self.delta) || self.name in [''gaussianNoise'']'
+                        message: delta goes with name gaussianNoise only
+                      - rule: '!has(self.epsilon1) || self.name in [''svt'']'
+                        message: epsilon1 goes with name svt only
+                      - rule: '!has(self.epsilon2) || self.name in [''svt'']'
+                        message: epsilon2 goes with name svt only
+                      - rule: '!has(self.epsilon3) || self.name in [''svt'']'
+                        message: epsilon3 goes with name svt only
+                      - rule: '!has(self.keep) || self.name in [''percentile'', ''svt'']'
+                        message: keep goes with name percentile or svt only
+                      - rule: '!has(self.maxNorm) || self.name in [''gaussianNoise'', ''normClip'']'
+                        message: maxNorm goes with name gaussianNoise or normClip only
+                      - rule: has(self.maxNorm) || !(self.name in ['gaussianNoise', 'normClip'])
+                        message: name gaussianNoise and normClip needs maxNorm
+                      - rule: '!has(self.multiplier) || self.name in [''gaussianNoise'']'
+                        message: multiplier goes with name gaussianNoise only
+                      - rule: has(self.multiplier) || !(self.name in ['gaussianNoise'])
+                        message: name gaussianNoise needs multiplier
+                      - rule: '!has(self.tensors) || self.name in [''exclude'']'
+                        message: tensors goes with name exclude only
+                      - rule: has(self.tensors) || !(self.name in ['exclude'])
+                        message: name exclude needs tensors
+                      - rule: '!has(self.threshold) || self.name in [''svt'']'
+                        message: threshold goes with name svt only
               export:
                 type: object
                 description: Other numbers that may leave the hospital. A change restarts running trainers
@@ -475,12 +623,43 @@ spec:
                     description: 'casesPerSecond: training throughput, sent every two seconds with three decimals. The trainer
                       measures it, so malicious training code could encode a few bits in it'
                     default: []
-                    maxItems: 1
+                    maxItems: 2
                     x-kubernetes-list-type: set
                     items:
                       type: string
                       enum:
                       - casesPerSecond
+                      - gpuUtilisation
+              images:
+                type: array
+                description: 'Deprecated: use allowedImages'
+                maxItems: 64
+                items:
+                  type: string
+                  pattern: ^[-A-Za-z0-9._:/@*]{1,512}$
+              withoutGpu:
+                type: string
+                enum:
+                - refuse
+                - train
+                description: 'Deprecated: use cpuFallback'
+              state:
+                type: object
+                description: 'Deprecated: use stateVolume'
+                properties:
+                  enabled:
+                    type: boolean
+                    description: If false, no trainer gets a claim, and jobs with model.local are rejected
+                    default: true
+                  size:
+                    type: string
+                    description: Size of the claim; prepared cases take half of it at most
+                    default: 5Gi
+                    pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
+                  storageClassName:
+                    type: string
+                    description: StorageClass
+                    pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
           status:
             type: object
             description: Status of the policy, its datasets and its jobs.
@@ -546,6 +725,179 @@ spec:
                         type: integer
                         minimum: 0
                         maximum: 10000000
+                    warnings:
+                      type: object
+                      description: Counts by warning; fedward data check explains them
+                      maxProperties: 64
+                      x-kubernetes-preserve-unknown-fields: true
+                    shared:
+                      type: object
+                      description: Exactly what the hub receives; nothing if left out
+                      required:
+                      - name
+                      properties:
+                        name:
+                          type: string
+                          description: Name of the dataset
+                          pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                        cases:
+                          type: integer
+                          description: Number of cases
+                          minimum: 0
+                          maximum: 10000000
+                        warnings:
+                          type: object
+                          description: Counts of warnings and problems, if they reach minCases
+                          maxProperties: 64
+                          x-kubernetes-preserve-unknown-fields: true
+                        statistics:
+                          type: object
+                          description: The summary from which model.auto configures jobs
+                          required:
+                          - format
+                          - cases
+                          - patients
+                          - spacing
+                          - fineSpacing
+                          - coarseSpacing
+                          - extent
+                          - nonzeroFraction
+                          - channels
+                          - labels
+                          - overlapping
+                          properties:
+                            format:
+                              type: string
+                              description: Layout of the folder, as in data.format
+                              maxLength: 32
+                            cases:
+                              type: integer
+                              description: Usable cases
+                              minimum: 0
+                              maximum: 10000000
+                            patients:
+                              type: integer
+                              description: Their patients
+                              minimum: 0
+                              maximum: 10000000
+                            spacing:
+                              type: array
+                              description: Median distance between voxels, in millimetres
+                              minItems: 2
+                              maxItems: 3
+                              items:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                            fineSpacing:
+                              type: array
+                              description: Its 10th percentile
+                              minItems: 2
+                              maxItems: 3
+                              items:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                            coarseSpacing:
+                              type: array
+                              description: Its 90th percentile
+                              minItems: 2
+                              maxItems: 3
+                              items:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                            extent:
+                              type: array
+                              description: Median size of the box around the non-zero voxels, in millimetres
+                              minItems: 2
+                              maxItems: 3
+                              items:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                            nonzeroFraction:
+                              type: number
+                              description: Median share of a scan that this box covers
+                              minimum: 0
+                              maximum: 1
+                            channels:
+                              type: array
+                              description: In the data set's order
+                              minItems: 1
+                              maxItems: 16
+                              items:
+                                type: object
+                                description: The intensities of one channel within the labelled regions.
+                                required:
+                                - name
+                                - hounsfield
+                                - mean
+                                - std
+                                - lower
+                                - upper
+                                properties:
+                                  name:
+                                    type: string
+                                    description: Name of the channel, as in data.modalities
+                                    maxLength: 32
+                                  hounsfield:
+                                    type: boolean
+                                    description: Whether the values are Hounsfield units
+                                  mean:
+                                    type: number
+                                    description: Mean
+                                  std:
+                                    type: number
+                                    description: Standard deviation
+                                    minimum: 0
+                                  lower:
+                                    type: number
+                                    description: 0.5th percentile
+                                  upper:
+                                    type: number
+                                    description: 99.5th percentile
+                            labels:
+                              type: array
+                              description: Where they overlap, a later one covers an earlier one in a label map
+                              maxItems: 512
+                              items:
+                                type: object
+                                description: One label, or one region of several labels, that the data set declares.
+                                required:
+                                - name
+                                - value
+                                properties:
+                                  name:
+                                    type: string
+                                    description: Name in the data set
+                                    maxLength: 64
+                                  value:
+                                    type: integer
+                                    description: Its value in a label map
+                                    minimum: 1
+                                    maximum: 65535
+                                  drawn:
+                                    type: boolean
+                                    description: False if the site declares that it has not drawn this label
+                                    default: true
+                                  cases:
+                                    type: integer
+                                    description: Cases that contain it; left out if they are too few to share
+                                    minimum: 0
+                                    maximum: 10000000
+                            overlapping:
+                              type: boolean
+                              description: Whether a voxel can have several labels
+                            sidedAxes:
+                              type: array
+                              description: Axes along which two labels of similar size keep their order, as kidneys do
+                              default: []
+                              maxItems: 3
+                              items:
+                                type: integer
+                                minimum: 0
+                                maximum: 2
                     inspectedAt:
                       type: string
                       description: Time of the last inspection

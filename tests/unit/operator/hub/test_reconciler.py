@@ -5,13 +5,15 @@ import json
 from datetime import timedelta
 
 import pytest
-from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, site_jobs, spec
+from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
+from tests.unit.operator.made_up_statistics import statistics
 
-from fedward_operator.conditions import StatusWriter
+from fedward_operator.conditions import StatusWriter, find
 from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
 from fedward_operator.hub.reconciler import HubReconciler
 from fedward_operator.kube import kinds
+from fedward_protocol.inspection import pack_statistics
 
 VERSIONS = itertools.count(1)
 SETTINGS = HubSettings("fed.example.org", "hub.example:443", "example.org/aggregator:1", "example.org/trainer:1")
@@ -44,7 +46,7 @@ class Api:
         found = [
             manifest for written, manifest in self.writes if (written, manifest["metadata"]["name"]) == (kind, name)
         ]
-        return found[-1] if found else None
+        return stored(found[-1]) if found else None
 
     async def get(self, kind, namespace, name):
         return await self.find(kind, namespace, name) or {"data": {"plan.json": "{}"}}
@@ -76,7 +78,7 @@ class Hub:
 
     def put(self, wanted, status):
         """Change the job as the API server reports it."""
-        document = wanted.model_dump(mode="json", by_alias=True, exclude_none=True)
+        document = wanted.model_dump(mode="json", by_alias=True, exclude_unset=True)
         metadata = {"namespace": KEY[0], "name": KEY[1], "uid": UID}
         self.caches.jobs.put(stored({"metadata": metadata, "spec": document, "status": status}))
 
@@ -110,3 +112,96 @@ async def test_trainers_that_missed_the_end_of_a_completed_job_are_suspended(hub
         hub.now = job.now + timedelta(seconds=seconds)
         await hub.reconciler.reconcile(KEY)
         assert [part["spec"]["site"] for kind, part in hub.api.writes if kind is kinds.SITE_JOB] == suspended
+
+
+def join(hub, site, published=None, gpus=0):
+    """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
+    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus})}
+    if published is not None:
+        annotations["fedward.io/statistics"] = json.dumps(published)
+    metadata = {"namespace": f"fedward-site-{site}", "name": "fedward-site", "annotations": annotations}
+    hub.caches.sites.put(stored({"metadata": {"name": site}, "spec": {}}))
+    hub.caches.heartbeats.put(stored({"metadata": metadata, "spec": {"renewTime": "2020-01-01T00:00:00Z"}}))
+
+
+def sharing(found):
+    return {"brats": {"statistics": pack_statistics(found)}}
+
+
+async def settle(hub, wanted):
+    """Reconcile until the status is written, and return the stored plans."""
+    for _ in range(3):
+        hub.put(wanted, hub.api.status)
+        hub.now += timedelta(seconds=20)
+        await hub.reconciler.reconcile(KEY)
+    return [manifest["data"]["plan.json"] for kind, manifest in hub.api.writes if kind is kinds.CONFIG_MAP]
+
+
+AUTOMATIC = {"model": {"auto": {}}, "rounds": {}}
+
+
+@pytest.mark.parametrize(
+    ("published", "remedy"),
+    [
+        (None, "east: upgrade the site"),
+        ({}, 'east: set share: statistics for the dataset "brats"'),
+        ({"brats": {}}, "east: no inspection has produced them yet"),
+        ({"brats": {"statistics": "damaged"}}, "east: this hub cannot read"),
+        ([1], "east: this hub cannot read"),
+    ],
+)
+async def test_an_automatic_job_waits_for_every_site_and_names_the_remedy(hub, published, remedy):
+    for site in SITES:
+        join(hub, site, published if site == "east" else sharing(statistics()))
+    assert await settle(hub, spec(**AUTOMATIC)) == []
+    assert remedy in find(hub.api.status["conditions"], "Admitted")["message"]
+
+
+async def test_the_effort_is_full_only_if_every_trainer_gets_a_gpu():
+    async def plan(requested, offered, **auto):
+        hub = Hub()
+        for site in SITES:
+            join(hub, site, sharing(statistics()), gpus=offered if site == "east" else 1)
+        return await settle(hub, spec(model={"auto": auto}, rounds={}, resources={"gpu": {"count": requested}}))
+
+    full = await plan(0, 0, effort="full")
+    quick = await plan(1, 1, effort="quick")
+    assert full != quick
+    assert [await plan(1, 1), await plan(1, 0), await plan(0, 1)] == [full, quick, quick]
+
+
+async def test_a_condition_shows_differences_between_sites(hub):
+    for site in SITES:
+        join(hub, site, sharing(statistics(labels=3 if site == "east" else 2)))
+    await settle(hub, spec())
+    assert "LabelsDiffer" in find(hub.api.status["conditions"], "DatasetsValid")["message"]
+
+
+async def test_a_deleted_plan_is_never_replaced_by_another(hub):
+    for site in SITES:
+        join(hub, site, sharing(statistics()))
+    first = await settle(hub, spec(**AUTOMATIC))
+    assert len(first) == 1
+    hub.api.writes.clear()
+    for extent, expected in (((200, 200, 200), []), ((35, 50, 35), first)):
+        for site in SITES:
+            join(hub, site, sharing(statistics(extent=extent)))
+        assert await settle(hub, spec(**AUTOMATIC)) == expected
+        assert (find(hub.api.status["conditions"], "Degraded")["reason"] == "PlanLost") == (not expected)
+
+
+async def test_a_job_of_another_controller_is_left_alone(hub):
+    for site in SITES:
+        join(hub, site)
+    assert await settle(hub, spec(managedBy="kueue.x-k8s.io/multikueue")) == []
+    assert hub.api.status == {}
+
+
+def test_the_status_has_every_score_of_512_regions_and_the_overall_ones_of_each_site():
+    metrics = {f"{kind}_r{number}": 0.5 for kind in ("dice", "hd95") for number in range(512)}
+    metrics |= {"dice": 0.75, "hd95": 2.0}
+    job = SimulatedJob().started()
+    job.after(60, progress=progress(metrics=metrics))
+    assert job.status["metrics"] == metrics
+    of_site = job.status["sites"][0]["metrics"]
+    assert (len(of_site), of_site["dice"], of_site["hd95"]) == (64, 0.75, 2.0)

@@ -220,3 +220,24 @@ def test_running_jobs_keep_running_and_others_follow_in_order(concurrency, runni
     order = [name for name, is_running in candidates if is_running]
     order += [name for name, is_running in candidates if not is_running]
     assert chosen == set(order[:concurrency])
+
+
+RESEARCH = {"key": "pool", "value": "research", "effect": "NoSchedule"}
+
+
+@pytest.mark.parametrize(
+    ("allowed", "requested", "reason"),
+    [
+        (None, {"operator": "Exists"}, None),
+        ([RESEARCH], RESEARCH, None),
+        ([{"key": "pool", "operator": "Exists"}], RESEARCH, None),
+        ([], RESEARCH, "TolerationNotAllowed"),
+        ([RESEARCH], RESEARCH | {"value": "clinic"}, "TolerationNotAllowed"),
+        ([RESEARCH], RESEARCH | {"effect": None}, "TolerationNotAllowed"),
+        ([RESEARCH], RESEARCH | {"operator": "Exists"}, "TolerationNotAllowed"),
+        ([{"key": "pool", "operator": "Exists"}], {"operator": "Exists"}, "TolerationNotAllowed"),
+    ],
+)
+def test_a_job_tolerates_only_the_taints_that_the_policy_allows(allowed, requested, reason):
+    job = site_job(podTemplate={"tolerations": [requested]})
+    assert getattr(admit(job, policy(allowedTolerations=allowed), "image", None, NOW), "reason", None) == reason

@@ -15,8 +15,8 @@ from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.pods import JobView, view_pod
 from fedward_operator.site.admission import Admitted, Pending, Rejected, approval_digest
+from fedward_operator.site.mirror import Mirror, status_for_hub
 from fedward_operator.site.reconciler import (
-    Mirror,
     ObservedSiteJob,
     SiteJobReconciler,
     SiteJobStage,
@@ -257,3 +257,57 @@ async def test_a_copy_is_deleted_with_the_hubs_site_job(caches, hub_job):
     if hub_job:
         caches.hub_jobs.put(hub_job)
     assert await mirror(caches) == ([], [("delete", "SiteJob", "copy")])
+
+
+def failed_pod(created="2026-03-04T11:00:00Z", **status):
+    metadata = {"name": "p", "creationTimestamp": created, "ownerReferences": [{"uid": JOB.uid, "controller": True}]}
+    return view_pod({"metadata": metadata, "status": {"phase": "Failed", **status}}, is_private=True)
+
+
+NO_IMAGE = {"state": {"waiting": {"reason": "ErrImagePull", "message": "pacs.internal refused"}}}
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"not_created": 'admission webhook "pacs.internal" denied the request'},
+        {"pods": [failed_pod(phase="Pending", containerStatuses=[NO_IMAGE])]},
+        {"pods": [failed_pod(reason="Evicted", message="pacs.internal was low on memory")]},
+        {"trainer": replace(JOB, failed=("BackoffLimitExceeded", "")), "pods": [failed_pod(message="pacs.internal")]},
+    ],
+)
+def test_the_clusters_messages_stay_at_the_hospital(changes):
+    status = status_of(replace(SEEN, **changes))
+    sent = status_for_hub(status, 1)
+    assert "pacs.internal" in status["message"]
+    assert "pacs.internal" not in str(sent)
+    assert [each["reason"] for each in sent["conditions"]] == [each["reason"] for each in status["conditions"]]
+
+
+def test_the_hub_receives_why_the_policy_rejects_a_job():
+    status = status_of(replace(SEEN, verdict=Rejected("TooManyGpus", "the site allocates 1")))
+    assert status_for_hub(status, 1)["message"] == "the site allocates 1"
+
+
+DISRUPTED = [{"type": "DisruptionTarget", "status": "True"}]
+EVICTED = failed_pod(reason="Evicted", conditions=DISRUPTED)
+REBOOTED = failed_pod(reason="UnexpectedAdmissionError")
+EXHAUSTED = replace(JOB, failed=("BackoffLimitExceeded", ""), failures=4, created="2026-03-01T00:00:00Z")
+
+
+@pytest.mark.parametrize(
+    ("job", "pods", "stage", "is_replaced"),
+    [
+        (JOB, [EVICTED] * 3, SiteJobStage.RUNNING, False),
+        (JOB, [EVICTED] * 4, SiteJobStage.FAILED, False),
+        (JOB, [replace(EVICTED, created="2026-03-01T00:00:00Z")] * 4, SiteJobStage.RUNNING, False),
+        (JOB, [failed_pod(conditions=DISRUPTED)] * 4, SiteJobStage.RUNNING, False),
+        (EXHAUSTED, [failed_pod()] * 4, SiteJobStage.FAILED, False),
+        (EXHAUSTED, [failed_pod(), *[REBOOTED] * 3], SiteJobStage.WAITING, True),
+        (replace(EXHAUSTED, created="2026-03-04T11:59:50Z"), [REBOOTED] * 4, SiteJobStage.WAITING, False),
+        (replace(EXHAUSTED, failed=("PodFailurePolicy", "")), [REBOOTED], SiteJobStage.FAILED, False),
+    ],
+)
+def test_exhausting_a_node_counts_against_a_trainer_and_a_reboot_does_not(job, pods, stage, is_replaced):
+    decision = decide(replace(SEEN, trainer=job, pods=pods))
+    assert (decision.stage, decision.replaces_trainer) == (stage, is_replaced)

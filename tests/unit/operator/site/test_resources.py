@@ -6,15 +6,16 @@ from dataclasses import replace
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import create_model
-from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, policy, resource, site_job
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, plan_for, policy, resource, site_job
 
 from fedward_operator import naming
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import Privacy
 from fedward_operator.site import resources
-from fedward_operator.site.admission import Admitted, approval_digest
+from fedward_operator.site.admission import Admitted, admit, approval_digest
 from fedward_operator.site.cache import view_policy, view_site_job
 from fedward_protocol.job_token import PatientBudget, verify
+from fedward_protocol.plan import Model, Network
 
 POLICY, JOB = policy(), site_job()
 OWNER = view_site_job(resource("brain", JOB))
@@ -91,7 +92,8 @@ def test_a_trainer_uses_no_more_than_it_was_given(changes, threads, gpus, shared
 def test_inspections_run_on_the_trainers_nodes_without_a_gpu():
     pod = inspection(gpus={"nodeSelector": {"pool": "research"}})
     assert pod["nodeSelector"] == {"pool": "research"}
-    assert "nvidia.com/gpu" not in str(pod)
+    assert "nvidia.com/gpu" not in str(pod["containers"])
+    assert [(each["key"], each["operator"]) for each in pod["tolerations"]] == [("nvidia.com/gpu", "Exists")]
 
 
 @pytest.mark.parametrize(
@@ -134,3 +136,42 @@ def test_names_of_inspections_are_valid(name):
     found = naming.inspection_job(name, "0123456789abcdef" * 2)
     assert len(found) <= 63
     assert "--" not in found
+
+
+ALL_DAY = {"windows": [{"start": "00:00", "end": "00:00"}]}
+LOCAL_HEAD = site_job(plan_for(model=Model(network=Network(), local=("head.*",))))
+TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
+
+
+@pytest.mark.parametrize(
+    ("job", "rules", "volume", "variables"),
+    [
+        (JOB, {}, "emptyDir", {}),
+        (JOB, {"limits": {"ephemeralStorage": "10G"}}, "emptyDir", {"FEDWARD_CACHE_BYTES": "5000000000"}),
+        (JOB, {"stateVolume": {"size": "2G"}}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "1000000000"}),
+        (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "2684354560"}),
+        (LOCAL_HEAD, {}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "2684354560"}),
+        (JOB, {"schedule": ALL_DAY, "stateVolume": {"enabled": False}}, "emptyDir", {}),
+        (TWO_GPUS, {"gpus": {"count": 4}}, "emptyDir", {"FEDWARD_GPUS": "2"}),
+        (TWO_GPUS, {"gpus": {"count": 4}, "cpuFallback": True}, "emptyDir", {}),
+    ],
+)
+def test_state_cache_and_gpus_of_a_trainer_follow_job_and_policy(job, rules, volume, variables):
+    admitted = admit(job, policy(**rules), "image", None, NOW)
+    pod = resources.trainer_job(OWNER, job, admitted, policy(**rules), "0" * 32, SETTINGS)["spec"]["template"]["spec"]
+    assert volume in next(each for each in pod["volumes"] if each["name"] == "state")
+    assert {
+        each["name"]: each["value"] for each in pod["containers"][0]["env"] if "FEDWARD" in each["name"]
+    } == variables
+
+
+def test_local_tensors_need_a_state_volume():
+    assert admit(LOCAL_HEAD, policy(stateVolume={"enabled": False}), "image", None, NOW).reason == "StateVolumeRequired"
+
+
+def test_pods_that_read_one_claim_prefer_one_node():
+    template = resources.trainer_job(OWNER, JOB, ADMITTED, POLICY, "0" * 32, SETTINGS)["spec"]["template"]
+    (preference,) = inspection()["affinity"]["podAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    assert (
+        preference["podAffinityTerm"]["labelSelector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
+    )

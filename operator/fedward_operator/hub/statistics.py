@@ -1,0 +1,81 @@
+"""Read what the sites of a job share about its data set."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from pydantic import TypeAdapter, ValidationError
+
+from fedward_operator.api.site import PublishedDataset
+from fedward_operator.hub.cache import Heartbeat
+from fedward_operator.pods import Problem
+from fedward_protocol.comparison import compare_sites
+from fedward_protocol.inspection import show_counts, unpack_statistics
+from fedward_protocol.notices import NoticeCode
+from fedward_protocol.statistics import Statistics
+
+_PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
+_UNREADABLE = "this hub cannot read the statistics, so upgrade it"
+
+
+@dataclass(frozen=True, slots=True)
+class SharedData:
+    """By site: the statistics and warnings of one data set, or what to do about missing statistics."""
+
+    statistics: dict[str, Statistics] = field(default_factory=dict)
+    warnings: dict[str, Mapping[str, int]] = field(default_factory=dict)
+    remedies: dict[str, str] = field(default_factory=dict)
+
+    def missing(self) -> Problem | None:
+        """Return why an automatic job has to wait."""
+        if not self.remedies:
+            return None
+        sites_by_remedy: dict[str, list[str]] = {}
+        for site, remedy in self.remedies.items():
+            sites_by_remedy.setdefault(remedy, []).append(site)
+        texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
+        return Problem("StatisticsMissing", f"model.auto waits for the statistics of every site. {texts}")
+
+    def summary(self, *, resamples: bool) -> str | None:
+        """Return the differences between sites and their warnings, as codes and counts; None if nothing is shared."""
+        if not self.statistics:
+            return None
+        solved = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS) if resamples else ()
+        differences = [each for each in compare_sites(self.statistics) if each.code not in solved]
+        texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
+        for site, warnings in self.warnings.items():
+            if counts := {code: count for code, count in warnings.items() if code not in solved}:
+                texts.append(f"{site}: {show_counts(counts)}")
+        return "; ".join(dict.fromkeys(texts))[:4096]
+
+
+def shared_data(dataset: str, heartbeats: Mapping[str, Heartbeat | None]) -> SharedData:
+    """Collect what the last heartbeat of each site has about a data set."""
+    shared = SharedData()
+    for site, heartbeat in heartbeats.items():
+        found = _published(dataset, heartbeat)
+        if isinstance(found, str):
+            shared.remedies[site] = found
+        elif (statistics := unpack_statistics(found.statistics)) is None:
+            shared.remedies[site] = _UNREADABLE
+        else:
+            shared.statistics[site] = statistics
+            shared.warnings[site] = found.warnings
+    return shared
+
+
+def _published(dataset: str, heartbeat: Heartbeat | None) -> PublishedDataset | str:
+    """Return a site's entry with statistics, or the remedy."""
+    opt_in = f'set share: statistics for the dataset "{dataset}" in the SitePolicy'
+    if heartbeat is None:
+        return f"connect the site, and {opt_in}"
+    if not heartbeat.statistics:
+        return f"upgrade the site, and {opt_in}"
+    try:
+        found = _PUBLISHED.validate_json(heartbeat.statistics).get(dataset)
+    except ValidationError:
+        return _UNREADABLE
+    if found is None:
+        return opt_in
+    return found if found.statistics else "no inspection has produced them yet, see kubectl describe spol there"

@@ -1,0 +1,36 @@
+"""What a policy shares about its datasets. Its status and the heartbeat are both made from `shared_of`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+
+from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec
+from fedward_operator.api.site import PublishedDataset
+from fedward_protocol.inspection import pack_statistics
+
+
+def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
+    """Return what the hub may receive of an inspection that ran under the current policy."""
+    if dataset.share == "none":
+        return None
+    if dataset.share == "name" or result.cases is None or result.cases < min_cases:
+        return SharedDataset(name=dataset.name)
+    statistics = result.shared.statistics if result.shared else None
+    if dataset.share == "counts" or statistics is None or statistics.patients < min_cases:
+        return SharedDataset(name=dataset.name, cases=result.cases)
+    counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
+    warnings = {code: count for code, count in counts.items() if count >= min_cases}
+    # Only the usable cases: the difference from all cases could be a count below minCases.
+    return SharedDataset(name=dataset.name, cases=statistics.cases, warnings=warnings or None, statistics=statistics)
+
+
+def published(policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset]) -> str:
+    """Return the heartbeat's annotation for the datasets with `share: statistics`."""
+    document = {}
+    for dataset in policy.datasets if policy else ():
+        if dataset.share == "statistics":
+            found = shared[dataset.name]
+            packed = pack_statistics(found.statistics) if found.statistics else ""
+            document[dataset.name] = PublishedDataset(statistics=packed, warnings=found.warnings or {}).model_dump()
+    return json.dumps(document, separators=(",", ":"), sort_keys=True)

@@ -1,0 +1,112 @@
+"""The way of statistics and warnings from an inspection to the heartbeat."""
+
+import subprocess
+import sys
+
+import pytest
+from tests.unit.node.trainer.brats_folders import brats
+from tests.unit.operator.made_up_statistics import statistics
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource
+
+from fedward_node.trainer.inspection import write_report
+from fedward_operator.api.policy import InspectedDataset, SharedDataset
+from fedward_operator.site import resources
+from fedward_operator.site.inspection import PolicyReconciler, basis_of
+from fedward_operator.site.sharing import shared_of
+from fedward_operator.site.views import view_inspection_pod, view_policy
+from fedward_protocol.inspection import Inspection, Report
+
+COUNTS = Inspection(cases=120, labelled=118, complete=115)
+
+
+def sharing(share="statistics", min_cases=5):
+    return policy(datasets=[{"name": "brats", "volume": VOLUME, "share": share}], privacy={"minCases": min_cases})
+
+
+RESULT = InspectedDataset(
+    name="brats",
+    basis=basis_of(sharing().datasets[0], "", 5),
+    cases=120,
+    problems={"LabelMissing": 2, "CaseUnreadable": 3},
+    warnings={"LabelMapEmpty": 5, "ValuesFilled": 4},
+    shared=SharedDataset(name="brats", statistics=statistics()),
+)
+
+
+@pytest.mark.parametrize(
+    ("labels", "digits", "fits"), [(2, 8, True), (117, 59, True), (512, 20, True), (512, 59, False)]
+)
+def test_a_report_fits_the_termination_messages_of_a_pod(labels, digits, fits):
+    found = statistics(labels, digits)
+    parts = Report(COUNTS, {"LabelMapEmpty": 7}, found).parts()
+    assert len(parts) <= 3
+    assert max(len(part.encode()) for part in parts) <= 4096
+    assert Report.read("".join(parts)) == Report(COUNTS, {"LabelMapEmpty": 7}, found if fits else None)
+
+
+def test_a_report_that_is_cut_or_of_an_earlier_image_keeps_its_counts():
+    assert Report.read(Report(COUNTS, {}, statistics(512)).parts()[0]) == Report(COUNTS)
+    assert Report.read('{"cases":120,"labelled":118,"complete":115,"problems":{}}') == Report(COUNTS)
+
+
+def containers(spec):
+    job = resources.inspection_job(view_policy(resource("policy", spec)), spec, spec.datasets[0], "0" * 32, SETTINGS)
+    pod = job["spec"]["template"]["spec"]
+    return pod["initContainers"] + pod["containers"]
+
+
+@pytest.mark.parametrize(
+    ("share", "min_cases", "cases"), [("counts", 0, None), ("statistics", 5, 5), ("statistics", 6, None)]
+)
+def test_an_inspection_reports_statistics_only_on_request(tmp_path, monkeypatch, share, min_cases, cases):
+    for variable in containers(sharing(share, min_cases))[0]["env"]:
+        monkeypatch.setenv(variable["name"], variable["value"].replace("/report", str(tmp_path)))
+    write_report(brats(tmp_path / "data", 5), "auto", tmp_path / "message")
+    report = Report.read((tmp_path / "message").read_text())
+    assert report.inspection.complete == 5
+    assert (report.statistics and report.statistics.cases) == cases
+
+
+def test_an_earlier_operator_can_read_the_report(tmp_path):
+    write_report(brats(tmp_path / "data", 2), "auto", tmp_path / "message")
+    assert (tmp_path / "message").read_text() == '{"cases":2,"labelled":2,"complete":2,"problems":{}}'
+
+
+def test_further_containers_pass_on_the_parts_that_exist(tmp_path):
+    (tmp_path / "1").write_text("second part")
+    for container, expected in zip(containers(sharing())[1:], ("second part", ""), strict=True):
+        message = tmp_path / container["name"]
+        message.touch()
+        part = container["args"][0].replace("/report", str(tmp_path))
+        subprocess.run([sys.executable, *container["command"][1:], part, message], check=True)
+        assert message.read_text() == expected
+
+
+def test_a_pod_between_its_containers_has_started_but_has_no_report_yet():
+    ended = {"state": {"terminated": {"exitCode": 0, "message": COUNTS.write()}}}
+    status = {"phase": "Pending", "initContainerStatuses": [ended, {"state": {"running": {}}}]}
+    pod = view_inspection_pod({"metadata": {"name": "p"}, "status": status})
+    assert (pod.phase, pod.report) == ("Running", "")
+
+
+@pytest.mark.parametrize(
+    ("share", "min_cases", "fields"),
+    [
+        ("name", 5, {}),
+        ("counts", 5, {"cases": 120}),
+        ("statistics", 5, {"cases": 115, "warnings": {"LabelMapEmpty": 5}, "statistics": statistics()}),
+        ("statistics", 101, {"cases": 120}),
+        ("statistics", 121, {}),
+    ],
+)
+def test_only_what_the_policy_allows_is_shared(share, min_cases, fields):
+    assert shared_of(sharing(share).datasets[0], RESULT, min_cases) == SharedDataset(name="brats", **fields)
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_shared"), [(sharing(), True), (sharing(min_cases=50), False), (sharing("counts"), False)]
+)
+def test_a_stricter_policy_withdraws_statistics_before_its_status_is_written(caches, spec, is_shared):
+    caches.policies.put(resource("policy", spec) | {"status": {"datasets": [RESULT.model_dump(mode="json")]}})
+    shared = PolicyReconciler(Api(), caches, SETTINGS, None, lambda: NOW, None).shared(spec)
+    assert (shared["brats"].statistics is not None) == is_shared

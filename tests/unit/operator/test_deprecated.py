@@ -1,0 +1,69 @@
+"""Custom resources and job files of earlier releases."""
+
+import json
+
+import pytest
+import yaml
+from pydantic import ValidationError
+from tests import releases
+from tests.unit.operator.site.conftest import VOLUME, policy
+from tests.unit.operator.test_api import fields, schema_of
+
+from fedward_cli.errors import InputError
+from fedward_cli.job_file import load_job
+from fedward_operator.api import deprecated
+from fedward_operator.api.crds import KINDS
+from fedward_operator.api.policy import SitePolicySpec
+
+CLIP = {"name": "normClip", "maxNorm": 50}
+
+
+@pytest.mark.parametrize(("release", "folder"), [("91788e6", "operator/crds"), ("6f818f8", "charts/common/files/crds")])
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
+def test_every_released_field_and_value_still_exists(release, folder, kind):
+    released = yaml.safe_load((releases.unpacked(release) / folder / f"{kind.plural}.yaml").read_text())
+    today = dict(fields(schema_of(kind)))
+    for path, schema in fields(released["spec"]["versions"][0]["schema"]["openAPIV3Schema"]):
+        assert today[path].get("type") == schema.get("type"), path
+        assert set(today[path].get("enum", ())) >= set(schema.get("enum", ())), path
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ({"privacy": {"floor": [CLIP], "requiredFilters": []}}, {"privacy": {"requiredFilters": [CLIP]}}),
+        ({"images": ["a/*"]}, {"allowedImages": ["a/*"]}),
+        ({"withoutGpu": "train", "cpuFallback": False}, {"cpuFallback": True}),
+        ({"state": {}}, {"stateVolume": {}}),
+        (
+            {"schedule": {"windows": [{"begins": "19:00", "ends": "07:00"}]}},
+            {"schedule": {"windows": [{"start": "19:00", "end": "07:00"}]}},
+        ),
+        ({"export": {"metrics": ["gpuUtilisation", "casesPerSecond"]}}, {"export": {"metrics": ["casesPerSecond"]}}),
+    ],
+)
+def test_an_old_field_of_a_policy_means_the_new_one(old, new):
+    text = json.dumps({"datasets": [{"name": "brats", "volume": VOLUME}], **old})
+    assert SitePolicySpec.model_validate_json(text, strict=True) == policy(**old) == policy(**new) != policy()
+    assert deprecated.warnings({"spec": old})
+    assert not deprecated.warnings({"spec": new})
+
+
+def test_stored_defaults_of_old_fields_do_not_override_new_ones():
+    stored = policy(privacy={"floor": [], "requiredFilters": [CLIP]}, withoutGpu="refuse", cpuFallback=True)
+    assert stored == policy(privacy={"requiredFilters": [CLIP]}, cpuFallback=True)
+
+
+def test_different_filters_under_both_names_are_refused():
+    with pytest.raises(ValidationError, match=r"remove privacy\.floor"):
+        policy(privacy={"floor": [CLIP], "requiredFilters": [CLIP | {"maxNorm": 99}]})
+
+
+def test_the_first_examples_load_and_a_removed_encoding_is_refused_with_a_remedy():
+    examples = releases.unpacked("91788e6") / "examples"
+    (required,) = load_job(examples / "brain-tumour.yaml").policies["west"].spec.privacy.required_filters
+    assert required.max_norm == 50
+    brats = load_job(examples / "brats-2023.yaml")
+    with pytest.raises(InputError, match="cannot send sparse; use fp16"):
+        brats.plan()
+    assert load_job(examples / "brats-2023.yaml", ["transport.encoding=fp16"]).plan().rounds.count == 300
