@@ -11,6 +11,7 @@ nav:
   - Researchers:
       - Training programs: training-programs.md
       - Jobs: researcher.md
+      - Predict: predict.md
       - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md
   - Administrators:

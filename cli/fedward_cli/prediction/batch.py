@@ -1,0 +1,96 @@
+"""Predict many scans, one after the other."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import typer
+from rich.console import Console
+from rich.progress import MofNCompleteColumn, Progress
+
+from fedward_cli.errors import InputError, printable
+from fedward_cli.prediction.labels import Labels, show_values
+from fedward_cli.prediction.model import TrainedModel
+from fedward_cli.prediction.output import Output, first_file
+from fedward_imaging.datasets.layouts import Case, wanted_channels
+from fedward_imaging.datasets.unlabelled import find_scans
+from fedward_imaging.lean_import import without_optional_packages
+from fedward_protocol.reasons import RefusedError
+
+if TYPE_CHECKING:
+    from fedward_imaging.prediction.predictor import Predictor
+
+
+def predict_all(model: TrainedModel, labels: Labels, inputs: Sequence[Path], out: Path, *, overwrite: bool) -> bool:
+    """Write a label map for each scan; return whether every scan has one.
+
+    Raises:
+        InputError: nothing can be predicted; `out` is then untouched.
+    """
+    cases = _find_cases(model, inputs)
+    output = Output(out, cases, overwrite=overwrite)
+    console = Console(stderr=True)
+    typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
+    typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
+    for warning in labels.warnings:
+        _print(console, f"warning: {warning}")
+    predictor = _load(model, labels)
+    output.begin()
+
+    written = 0
+    columns = (*Progress.get_default_columns(), MofNCompleteColumn())
+    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
+        tracked = progress.track(cases, description=f"predicting on {predictor.device.type}")
+        for number, case in enumerate(tracked, 1):
+            if not console.is_terminal:
+                _print(console, f"{number}/{len(cases)} {case.name}")
+            written += _predict(predictor, case, output, console)
+    typer.echo(f"wrote {written} of {len(cases)} label maps to {out}\nvolumes: {output.table}")
+    return written == len(cases)
+
+
+def _find_cases(model: TrainedModel, inputs: Sequence[Path]) -> list[Case]:
+    if missing := [path for path in inputs if not path.exists()]:
+        raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
+    try:
+        return find_scans(inputs, wanted_channels(model.plan.data))
+    except RefusedError as error:
+        raise InputError(error.detail or str(error)) from error
+
+
+def _load(model: TrainedModel, labels: Labels) -> Predictor:
+    # torch takes seconds to import, so the arguments are checked first.
+    with without_optional_packages():
+        from fedward_imaging.prediction.predictor import Predictor
+
+    try:
+        return Predictor(model.plan.model_copy(update={"data": labels.data}), model.weights, labels.values)
+    except RefusedError as error:
+        raise InputError(f"{model.weights}: {error}; copy the whole model from its run again") from error
+
+
+def _predict(predictor: Predictor, case: Case, output: Output, console: Console) -> bool:
+    try:
+        prediction = predictor.predict(case)
+        output.add(case, prediction)
+    except Exception as error:  # noqa: BLE001 - torch and MONAI raise anything, and the other scans must go on
+        cause = _cause(error)
+        _print(console, f"error: {first_file(case)}: {cause}")
+        output.add_failure(case, cause)
+        return False
+    for warning in prediction.warnings:
+        _print(console, f"warning: {first_file(case)}: {warning}")
+    return True
+
+
+def _cause(error: BaseException) -> str:
+    # MONAI wraps an error in others that only name the transform.
+    while isinstance(error, RuntimeError) and error.__cause__ is not None:
+        error = error.__cause__
+    return str(error).partition("\n")[0] or type(error).__name__
+
+
+def _print(console: Console, line: str) -> None:
+    console.out(printable(line), highlight=False)

@@ -1,0 +1,108 @@
+"""Open a trained model: a run's folder, a downloaded report, or a bundle. Nothing in it is run as code."""
+
+from __future__ import annotations
+
+import filecmp
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+from pydantic import BaseModel
+
+from fedward_cli.errors import InputError
+from fedward_cli.local.folder import Folder
+from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
+from fedward_cli.results import parse
+from fedward_imaging.prediction.description import DESCRIPTION, Description
+from fedward_protocol.plan import Plan
+
+_WEIGHTS = "models/model.safetensors"
+
+
+@dataclass(frozen=True, slots=True)
+class TrainedModel:
+    """A model of the built-in task.
+
+    Attributes:
+        run: the folder of its run; None for a bundle alone.
+        has_label_names: whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
+    """
+
+    plan: Plan
+    weights: Path
+    run: Folder | None = None
+    has_label_names: bool = True
+
+
+class _Versioned(BaseModel):
+    version: int = 1
+
+
+def open_model(path: Path) -> TrainedModel:
+    """Find a model's plan and weights.
+
+    Raises:
+        InputError: there is no complete model of the built-in task.
+    """
+    model = _find(path)
+    source = model.plan.model
+    if source.script is not None:
+        raise InputError(
+            f"{path}: was trained by a script, and only the script has its network and preprocessing; "
+            f"load {model.weights} there with safetensors.torch.load_file"
+        )
+    if source.bundle is not None:
+        raise InputError(
+            f"{path}: was trained by a MONAI bundle of your own, and predict runs no code of bundles; "
+            "use that bundle's inference, with the network from bundle/load.py"
+        )
+    if source.local:
+        raise InputError(
+            f"{path}: is incomplete, because the trained tensors of model.local ({', '.join(source.local)}) stay at "
+            "each site; train without model.local to get a model that works by itself"
+        )
+    if not model.weights.is_file():
+        raise InputError(f"{model.weights}: is missing; let the run finish, or copy its whole folder")
+    return model
+
+
+def _find(path: Path) -> TrainedModel:
+    if not path.exists():
+        raise InputError(f"{path}: there is no such folder; for a job on a cluster, run `fedward report JOB` first")
+    if path.name == "model.safetensors":
+        path = path.parent
+    run = Folder(path)
+    if not _has_plan(run):
+        bundle = run.bundle if run.bundle.is_dir() else run.out
+        run = Folder(bundle.parent)
+        if not _delivered(run, bundle):
+            return _open_bundle(bundle)
+    return TrainedModel(run.read_plan(), run.model, run)
+
+
+def _has_plan(run: Folder) -> bool:
+    # Only a run's owner may open the plan; colleagues get the model from the bundle beside it.
+    return os.access(run.plan, os.R_OK)
+
+
+def _delivered(run: Folder, bundle: Path) -> bool:
+    """Return whether a bundle still lies in the run that delivered it, which has more details."""
+    weights = bundle / _WEIGHTS
+    if not (_has_plan(run) and run.model.is_file() and weights.is_file()):
+        return False
+    return filecmp.cmp(run.model, weights, shallow=False)
+
+
+def _open_bundle(bundle: Path) -> TrainedModel:
+    if not (bundle / "configs").is_dir():
+        raise InputError(
+            f"{bundle}: is no model; the first argument is the --out folder of `fedward run` or `fedward report`, "
+            "or the folder `bundle` in it"
+        )
+    file = bundle / DESCRIPTION
+    if not file.exists():
+        return TrainedModel(read_earlier_bundle(bundle).plan(), bundle / _WEIGHTS, has_label_names=False)
+    text = file.read_bytes().removeprefix(b"\xef\xbb\xbf")
+    if parse(_Versioned, text, str(file)).version > 1:
+        raise InputError(f"{file}: is from a newer Fedward; upgrade this one")
+    return TrainedModel(parse(Description, text, str(file)).plan(), bundle / _WEIGHTS)

@@ -1,0 +1,85 @@
+"""The --out folder of `fedward predict`: a label map for each scan, and a table of volumes."""
+
+from __future__ import annotations
+
+import csv
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.layouts import Case
+from fedward_imaging.io.writing import write_labels
+
+if TYPE_CHECKING:
+    from fedward_imaging.prediction.predictor import Prediction
+
+_COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note")
+_ENDINGS = (".nii.gz", ".png")
+
+
+class Output:
+    """The results for some scans; nothing is written before `begin`.
+
+    Raises:
+        InputError: a result would replace a scan, or an earlier result without `overwrite`.
+    """
+
+    def __init__(self, folder: Path, cases: Sequence[Case], *, overwrite: bool) -> None:
+        if folder.exists() and not folder.is_dir():
+            raise InputError(f"--out {folder}: is a file; name a folder")
+        self.folder = folder
+        self.table = folder / "volumes.csv"
+        results = [folder / f"{case.name}{ending}" for case in cases for ending in _ENDINGS]
+        self._earlier = [path for path in (*results, self.table) if path.exists()]
+        self._protect([file for case in cases for file in case.files if file.exists()])
+        if self._earlier and not overwrite:
+            raise InputError(f"{self._earlier[0]}: exists already; choose another --out, or add --overwrite")
+
+    def _protect(self, scans: Sequence[Path]) -> None:
+        replaced = set(map(_identity, self._earlier))
+        for scan in scans:
+            may_be_a_result = self.table.exists() and scan.parent.samefile(self.folder)
+            if may_be_a_result or _identity(scan) in replaced:
+                raise InputError(f"{scan}: is an input and lies among the results; choose an --out outside the inputs")
+
+    def begin(self) -> None:
+        """Start the table. Earlier results go first, so that none stays in place of a scan that fails now."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        for path in self._earlier:
+            path.unlink()
+        self._append([_COLUMNS])
+
+    def add(self, case: Case, prediction: Prediction) -> None:
+        """Write a scan's label map and its rows."""
+        ending = prediction.grid.ending
+        with TemporaryDirectory(prefix=".", dir=self.folder) as scratch:  # an interruption leaves no half file
+            draft = Path(scratch, f"labels{ending}")
+            write_labels(draft, prediction.labels, prediction.grid)
+            draft.replace(self.folder / f"{case.name}{ending}")
+        note = ". ".join(prediction.warnings)
+        rows = []
+        for size in prediction.sizes:
+            volume = "" if size.millilitres is None else f"{size.millilitres:.7g}"
+            measured = (size.label.region, size.label.value, size.voxels, volume, size.label_voxels)
+            rows.append((case.name, *measured, first_file(case), note))
+        self._append(rows)
+
+    def add_failure(self, case: Case, cause: str) -> None:
+        """Write a row without numbers, so that the scan is not overlooked in an analysis."""
+        self._append([(case.name, "", "", "", "", "", first_file(case), f"failed: {cause}")])
+
+    def _append(self, rows: Iterable[Sequence[object]]) -> None:
+        with self.table.open("a", encoding="utf-8", errors="backslashreplace", newline="") as file:
+            csv.writer(file).writerows(rows)
+
+
+def first_file(case: Case) -> str:
+    """Return the path by which a user recognises a scan."""
+    return str(next(iter(case.files), case.name))
+
+
+def _identity(path: Path) -> tuple[int, int]:
+    status = path.stat()
+    return status.st_dev, status.st_ino
