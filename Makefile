@@ -8,7 +8,7 @@ SKIPPED := .pytest_cache/skipped
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster installs kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
+.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -23,9 +23,10 @@ $(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
 	@$(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps --no-build-isolation --editable .
 	@touch $@
 
-demo: setup     ## four synthetic hospitals train one model on this machine; says where the report is
+demo: setup     ## four synthetic hospitals train one model on this machine, which then segments held-out scans
 	@$(BIN)/fedward phantom data/phantom
 	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
+	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
 
 test: lint types imports unit process cluster ## every check and every test
 	@echo "Passed. Skipped tests, and what they need:"
@@ -47,6 +48,9 @@ cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
 installs: setup ## install each extra in an empty environment; train and predict with the newest dependencies
 	@$(BIN)/pytest -q tests/installs.py
+gpu: setup      ## train and predict on this machine's GPU; fails without one
+	@$(BIN)/python -m fedward_node.trainer gpu
+	@$(BIN)/pytest -q tests/gpu
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
 	@$(BIN)/python -m tests.kube.build
 

@@ -97,9 +97,3 @@ async def member(tmp_path, aggregator):
 def make_update(tmp_path, model):
     path, digest = model
     return lambda seed=1, **more: Update(tmp_path, path, digest, seed, **more)
-
-
-def pytest_runtest_setup(item):
-    """Import all of MONAI, which bundles need; the built-in program imports only a part."""
-    if item.get_closest_marker("torch"):
-        import monai  # noqa: F401

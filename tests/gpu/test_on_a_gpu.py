@@ -1,0 +1,74 @@
+"""Training and prediction on a real GPU: `make gpu`."""
+
+import json
+import math
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from safetensors.numpy import load_file
+from tests.unit.cli import trained_models as models
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.results import read_result
+
+pytestmark = [pytest.mark.gpu, pytest.mark.torch]
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+
+
+@pytest.fixture(autouse=True)
+def cuda():
+    import torch
+
+    if not torch.cuda.is_available():
+        pytest.skip("needs a GPU: run `make gpu` on a machine with one")
+    torch.cuda.reset_peak_memory_stats()
+    return torch.cuda
+
+
+def python(*arguments, **variables):
+    done = subprocess.run([sys.executable, *arguments], env=os.environ | variables, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def test_the_check_names_card_and_precision(cuda):
+    first, *_ = json.loads(python("-m", "fedward_node.trainer", "gpu"))["gpus"]
+    assert first["card"] == cuda.get_device_name(0)
+    assert first["precision"] == ("bfloat16" if cuda.get_device_capability(0) >= (8, 0) else "float16")
+
+
+@pytest.mark.parametrize(("activation", "amp"), [("softmax", True), ("sigmoid", True), ("softmax", False)])
+def test_a_model_learns_and_predicts_as_on_a_cpu(activation, amp, cuda, tmp_path):
+    data = models.organ_dataset(tmp_path / "data")
+    training = {"localSteps": 200, "optimizer": {"lr": 0.02}, "spacing": [1.8, 1.3, 1.6], "mirror": []}
+    plan = models.organ_plan(values=models.VALUES, activation=activation, amp=amp, **training)
+    *_, evaluated = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path / "s", [{}, {"trains": False}])
+    assert cuda.max_memory_allocated() > cuda.memory_allocated()
+    assert evaluated["metrics"]["dice"][0] > 0.7
+
+    arguments = (models.deliver(tmp_path / "run", plan, tmp_path / "s/1.safetensors"), data / "imagesTr", "--out")
+    assert models.predict(*arguments, tmp_path / "gpu") == 0
+    python("-m", "fedward_cli.main", "predict", *arguments, tmp_path / "cpu", CUDA_VISIBLE_DEVICES="")
+    assert np.mean(models.voxels(tmp_path / "gpu/b.nii.gz") == models.voxels(tmp_path / "cpu/b.nii.gz")) > 0.995
+
+
+def test_dp_sgd_gives_finite_weights(tmp_path):
+    plan = models.organ_plan(localSteps=5, differentialPrivacy={"noiseMultiplier": 2})
+    data = models.organ_dataset(tmp_path / "data")
+    _, trained = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path / "s")
+    assert 0 < trained["epsilon"] < math.inf
+    assert all(np.isfinite(each).all() for each in load_file(tmp_path / "s/1.safetensors").values())
+
+
+@pytest.mark.parametrize("source", ["bundle", "segmentation_3d/train.py"])
+def test_a_federation_trains_after_the_check(source, tmp_path):
+    python(EXAMPLES / "made_up_data.py", "volumes", tmp_path)
+    options = [f"--site=north={tmp_path}/north", f"--site=south={tmp_path}/south", f"--out={tmp_path}/out"]
+    python("-m", "fedward_cli.main", "run", EXAMPLES / source, "--rounds=1", *options, FEDWARD_GPUS="1")
+    assert read_result(tmp_path / "out").state == "Completed"
+    assert any("the GPUs work" in log.read_text() for log in (tmp_path / "out/logs").iterdir())
