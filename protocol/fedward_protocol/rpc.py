@@ -33,7 +33,7 @@ _COMMON: Options = (
 CHANNEL_OPTIONS: Options = (
     *_COMMON,
     ("grpc.initial_reconnect_backoff_ms", 200),
-    ("grpc.min_reconnect_backoff_ms", 1_000),
+    # No min_reconnect_backoff_ms: despite its name, it limits the time for TCP, proxy, TLS and HTTP/2 together.
     ("grpc.max_reconnect_backoff_ms", 5_000),
 )
 """For a client's channel; add ("grpc.ssl_target_name_override", name) where the address is not the server's name."""

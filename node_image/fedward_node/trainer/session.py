@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import hashlib
 import logging
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -31,7 +31,7 @@ AttendCall = grpc.aio.StreamStreamCall[pb.SiteMessage, pb.HubMessage]
 Metadata = tuple[tuple[str, str | bytes], ...]
 
 SILENCE_S = 8.0
-"""The stream is closed after so long without a message; the gateway sends one every two seconds."""
+"""The stream is closed after so long without a message or a model's chunk; heartbeats come every two seconds."""
 FAREWELL_S = 5.0
 """How long the hub has to receive the last message."""
 
@@ -61,6 +61,7 @@ class GatewayClient:
         self._options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name))
         self._channels: dict[bytes, grpc.aio.Channel] = {}
         self._verified: set[Path] = set()
+        self._silences: set[asyncio.Timeout] = set()
 
     async def __aenter__(self) -> Self:
         return self
@@ -79,6 +80,21 @@ class GatewayClient:
         """Open an `Attend` stream."""
         stub: FederationAsyncStub = FederationStub(self._channel())
         return stub.Attend(metadata=_metadata(token))
+
+    @contextlib.asynccontextmanager
+    async def until_silent(self) -> AsyncIterator[None]:
+        """Time out after `SILENCE_S` without a chunk: on a slow link, heartbeats queue behind a model."""
+        async with asyncio.timeout(SILENCE_S) as silence:
+            self._silences.add(silence)
+            try:
+                yield
+            finally:
+                self._silences.remove(silence)
+
+    def _note_chunk(self) -> None:
+        for silence in self._silences:
+            if not silence.expired():
+                silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S)
 
     async def fetch(self, token: bytes, job: pb.JobRef, model: pb.ModelRef, path: Path) -> None:
         """Fetch a model to `path`, from where an earlier call broke.
@@ -101,6 +117,7 @@ class GatewayClient:
                 request = pb.FetchModelRequest(job=job, digest=model.digest, offset=offset, accept_compression=accept)
                 stub: FederationAsyncStub = FederationStub(self._channel())
                 async for chunk in stub.FetchModel(request, metadata=_metadata(token)):
+                    self._note_chunk()
                     if chunk.offset != offset:
                         raise RefusedError(Reason.WRONG_OFFSET, f"chunk at {chunk.offset}, expected {offset}")
                     data = chunk_data(chunk)
@@ -338,7 +355,7 @@ class Session:
                 self.instructions.put_nowait(getattr(message, kind))
 
     async def _read(self, call: AttendCall) -> pb.HubMessage | None:
-        async with asyncio.timeout(SILENCE_S):
+        async with self._gateway.until_silent():
             message = await call.read()
         if not isinstance(message, pb.HubMessage):
             return None
