@@ -5,16 +5,14 @@ from __future__ import annotations
 import asyncio
 import base64
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
-
 from fedward_operator import naming
 from fedward_operator.conditions import show_time
+from fedward_operator.hub.authority_secret import read_authority
 from fedward_operator.hub.cache import HubCaches, Manifest, Owner, SigningRequest, SiteView, child_manifest, view_site
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, Object, UnavailableError
@@ -27,7 +25,6 @@ from fedward_protocol.pki import (
     aggregator_name,
     ca_fingerprint,
     gateway_name,
-    is_authority,
 )
 
 _log = logging.getLogger(__name__)
@@ -35,33 +32,6 @@ _log = logging.getLogger(__name__)
 _LIFETIME = timedelta(days=90)
 _RENEW_AFTER = _LIFETIME * 2 / 3
 _RELOAD_S, _RETRY_S = 15.0, 2.0
-
-
-def read_authority(federation: str, files: Mapping[str, bytes]) -> Authority:
-    """Read a CA from the files of its Secret: tls.crt, tls.key and, for more trusted CAs, ca.crt.
-
-    Raises:
-        ValueError: a file is missing or invalid.
-    """
-    for name in ("tls.crt", "tls.key"):
-        if not files.get(name):
-            raise ValueError(f"{name} is missing")
-    signer, *_ = _certificates(files, "tls.crt")
-    others = _certificates(files, "ca.crt") if files.get("ca.crt", b"").strip() else []
-    # Trusting a company's root would admit everybody whom that company certifies.
-    trusted = [signer, *(each for each in others if each != signer and is_authority(each, federation))]
-    bundle = b"".join(each.public_bytes(Encoding.PEM) for each in trusted)
-    try:
-        return Authority.load(federation, signer.public_bytes(Encoding.PEM), files["tls.key"], bundle)
-    except TypeError as error:
-        raise ValueError("tls.key is encrypted; store it without a password") from error
-
-
-def _certificates(files: Mapping[str, bytes], name: str) -> list[x509.Certificate]:
-    try:
-        return x509.load_pem_x509_certificates(files[name])
-    except ValueError as error:
-        raise ValueError(f"{name} is not a list of PEM certificates") from error
 
 
 class HubAuthority:

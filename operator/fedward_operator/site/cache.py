@@ -14,7 +14,6 @@ from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_COMPONENT, LABEL_SITE_JOB
 from fedward_operator.pods import PodView, view_pod
 from fedward_operator.site.views import (
-    Object,
     OwnedView,
     PolicyView,
     SiteJobView,
@@ -23,20 +22,6 @@ from fedward_operator.site.views import (
     view_policy,
     view_site_job,
 )
-
-__all__ = [
-    "WATCHED",
-    "Object",
-    "OwnedView",
-    "PolicyView",
-    "SiteCaches",
-    "SiteJobView",
-    "SiteSettings",
-    "view_inspection_pod",
-    "view_owned",
-    "view_policy",
-    "view_site_job",
-]
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,8 +20,9 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
 from fedward_operator.site import resources
-from fedward_operator.site.cache import PolicyView, SiteCaches, SiteJobView, SiteSettings
+from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.sharing import shared_of
+from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.inspection import Inspection, Report, show_counts
 
 _log = logging.getLogger(__name__)

@@ -9,8 +9,7 @@ import json
 import logging
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime
 from importlib.metadata import version
 from typing import Any
 
@@ -26,6 +25,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, CountCall, UnavailableError
 from fedward_operator.naming import INVITATION, MEMBER, SIGNER, certificate_request
 from fedward_operator.site.cache import SiteSettings
+from fedward_operator.site.tokens import Validity, read_token
 from fedward_protocol import pki
 from fedward_protocol.pki import Identity, ca_fingerprint, gateway_name
 
@@ -45,35 +45,6 @@ _TOKEN_S = 7 * 24 * 3600
 """Requested lifetime of the token; an API server may give less."""
 
 _CERTIFICATES = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\n?", re.DOTALL)
-
-
-@dataclass(frozen=True, slots=True)
-class Validity:
-    """When a token or certificate begins and ends."""
-
-    begins: datetime
-    ends: datetime
-
-    @property
-    def renewal(self) -> datetime:
-        """When to renew it: early, because the hub may be away for days."""
-        return self.begins + (self.ends - self.begins) / 7
-
-
-def read_token(token: str) -> tuple[Validity, str, str]:
-    """Return the validity of a service account's token, and the uid and namespace of that account.
-
-    Raises:
-        ValueError: it is something else.
-    """
-    try:
-        payload = token.split(".")[1]
-        claims = json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))
-        begins, ends = (datetime.fromtimestamp(claims[name], UTC) for name in ("iat", "exp"))
-        account = claims["kubernetes.io"]
-        return Validity(begins, ends), account["serviceaccount"]["uid"], account["namespace"]
-    except (IndexError, KeyError, TypeError, ValueError):
-        raise ValueError("not a service account token") from None  # the cause could quote the token
 
 
 def read_validity(pem: bytes) -> Validity:

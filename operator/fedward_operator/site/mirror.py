@@ -8,7 +8,8 @@ from typing import Any
 from fedward_operator import conditions, naming
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
-from fedward_operator.site.cache import SiteCaches, SiteJobView, SiteSettings
+from fedward_operator.site.cache import SiteCaches, SiteSettings
+from fedward_operator.site.views import SiteJobView
 from fedward_protocol.reasons import Reason, describe
 
 _FIELDS = ("attempt", "state", "approvalDigest", "startedAt")

@@ -31,8 +31,9 @@ from fedward_operator.site.admission import (
     find_approval,
     select,
 )
-from fedward_operator.site.cache import SiteCaches, SiteJobView, SiteSettings
+from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
+from fedward_operator.site.views import SiteJobView
 from fedward_protocol.job_token import Approval
 from fedward_protocol.reasons import Reason
 
