@@ -7,7 +7,7 @@ import unicodedata
 from collections.abc import Iterable
 from functools import lru_cache
 
-from fedward_imaging.io.formats import without_ending
+from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -75,4 +75,22 @@ def label_name(name: str) -> str:
 
 def normal_name(name: str) -> str:
     """Return a case's name as it is compared: typed on another system, an umlaut has other bytes."""
+    return stem_of(name) if ending_of(name) in NIFTI else unicodedata.normalize("NFC", name)
+
+
+def stem_of(name: str) -> str:
+    """Return an image file's name or path as it is compared, without its ending."""
     return without_ending(unicodedata.normalize("NFC", name))
+
+
+class CaseNames:
+    """Finds the case that a list means, which may give its name with an ending or nnU-Net's _0000."""
+
+    def __init__(self, names: Iterable[str]) -> None:
+        self.names = frozenset(map(normal_name, names))
+
+    def resolve(self, listed: str) -> str:
+        """Return the case's normal name, or the listed one if there is no such case."""
+        stem = stem_of(listed.strip())
+        spellings = (normal_name(listed), stem, stem.removesuffix("_0000"), f"{stem}_0000")
+        return next((name for name in spellings if name in self.names), listed)

@@ -22,3 +22,8 @@ def ending_of(name: str) -> str:
 def without_ending(name: str) -> str:
     """Remove the ending from an image file's name."""
     return name[: len(name) - len(ending_of(name))]
+
+
+def same_format(first: str, second: str) -> bool:
+    """Return whether two endings stand for one format, such as .nii and .nii.gz."""
+    return first == second or any(first in group and second in group for group in (NIFTI, NRRD, TIFF, JPEG))

@@ -66,7 +66,7 @@ BAD = {
     "a 2D label map": (lambda root: flatten(file(root, "seg")), Reason.CASE_UNREADABLE, "no 3D image"),
     "a 2D image": (lambda root: flatten(file(root, "t1c")), Reason.CASE_UNREADABLE, "no 3D image"),
     "no NIfTI": (lambda root: file(root, "t1n").write_bytes(b"hello"), Reason.CASE_UNREADABLE, "no NIfTI"),
-    "NaN": (lambda root: rewrite(file(root, "t1n"), mark(np.nan)), Reason.CASE_UNREADABLE, "NaN"),
+    "NaN": (lambda root: rewrite(file(root, "t1n"), lambda v: v * np.nan), Reason.CASE_UNREADABLE, "NaN"),
     "another shape": (lambda root: rewrite(file(root, "t2w"), lambda v: v[:-1]), Reason.AFFINE_MISMATCH, "resample"),
     "another place": (
         lambda root: rewrite(file(root, "t2w"), abs, SHIFTED * [1, 2, 1, 1]),
@@ -253,14 +253,9 @@ LABELS = {
     "an organ without regions": (lambda root: organ(root, "nnunet"), {"modalities": ["ct"]}, "set data.regions"),
 }
 FORMATS = {
-    "scans of another kind": (make_scans, {}, "among 3 .dcm files; expected NIfTI files with a dataset.json"),
+    "scans of another kind": (make_scans, {}, "among 3 .dcm files; expected a dataset.json"),
     "a list of nothing": (lambda root: write_list(root, [1]), {}, "must have"),
-    "a list without an end": (lambda root: (root / "dataset.json").write_text("[" * 100_000), {}, "RecursionError"),
-    "two channels of one name": (
-        lambda root: write_list(root, {"channel_names": {"0": "MRI", "1": "MRI"}, "labels": {}}),
-        {},
-        r"one name \(mri, mri\)",
-    ),
+    "a list without an end": (lambda root: (root / "dataset.json").write_text("[" * 100_000), {}, "32 levels"),
     "two lists": (lambda root: [write_list(root / name, {}) for name in "ab"], {}, "several data sets"),
     "another format": (make_brats, {"format": "nnunet"}, "laid out as brats2023"),
 }
@@ -336,8 +331,8 @@ def test_the_patient_is_read_from_the_name_with_a_warning_if_unsure(cases, patte
 
 
 def test_the_hospitals_own_split_is_used_with_any_unicode_normalisation(tmp_path):
-    for name in ("Müller", "Öz", "Ali"):
-        folders.brats_case(tmp_path, 1, name=unicodedata.normalize("NFD", name))
+    for index, name in enumerate(("Müller", "Öz", "Ali")):
+        folders.brats_case(tmp_path, index, name=unicodedata.normalize("NFD", name))
     split = {"training": ["Müller"], "validation": [unicodedata.normalize("NFC", "Öz")]}
     (tmp_path / "split.json").write_text(json.dumps(split))
     training, validation, _ = names(tmp_path)

@@ -1,0 +1,144 @@
+"""What is found in a data set's folder, before its voxels are read."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from fedward_protocol.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+Labels = Mapping[str, frozenset[int]]
+"""Values in the label maps, by the label's name."""
+IGNORE = "ignore"
+"""nnU-Net's label for voxels that nobody has labelled."""
+MOST_LABELS = 1 << 16
+"""Labels are whole numbers below this."""
+
+TRAINING = "training"
+VALIDATION = "validation"
+TEST = "test"
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """An image: a file, or one channel of a file with several.
+
+    Attributes:
+        channels: how many the file should have, if that is declared.
+    """
+
+    path: Path
+    channel: int | None = None
+    channels: int | None = field(default=None, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """The files of one examination.
+
+    Attributes:
+        name: for the site's own log only; it may be a patient's name.
+        images: by channel; some may be missing.
+        label: the label map, if there is one.
+        masks: instead of a label map, a file for each label.
+        patient: if the data set declares it.
+        side: "training", "validation", "test" or "" for left out, if the data set declares it.
+        fault: the reason and detail why the files do not make a case.
+    """
+
+    name: str
+    images: Mapping[str, Volume]
+    label: Volume | None
+    masks: Mapping[str, Volume] = field(default_factory=dict)
+    patient: str | None = None
+    side: str | None = None
+    fault: tuple[Reason, str] | None = None
+
+    @property
+    def files(self) -> tuple[Path, ...]:
+        """Each of its files once."""
+        volumes = [*self.images.values(), self.label, *self.masks.values()]
+        return tuple(dict.fromkeys(volume.path for volume in volumes if volume is not None))
+
+
+@dataclass(frozen=True, slots=True)
+class Notice:
+    """A warning about a data set. Only `cases` holds names, and must stay at the site."""
+
+    code: str
+    count: int
+    message: str
+    remedy: str
+    cases: tuple[str, ...] = ()
+
+
+def notice_about(cases: Sequence[str], code: NoticeCode, message: str, remedy: str) -> tuple[Notice, ...]:
+    """Return one warning about these cases, or none if there are none."""
+    return (Notice(code, len(cases), message, remedy, tuple(cases)),) if cases else ()
+
+
+@dataclass(frozen=True, slots=True)
+class Folder:
+    """What was found in a data set's folder.
+
+    Attributes:
+        format: as in `data.format`, or "masks".
+        cases: sorted by name.
+        channels: those that a complete case has.
+        labels: what the values in the label maps mean. For a scan in memory, use its `legend`.
+        unopened: number of sub-folders that cannot be opened.
+        undrawn: labels that the site declares not to have drawn.
+        label_values: the labels to segment with their values in a written label map, in painting order.
+        overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
+        missing_is_empty: the site declares that a case without a label's mask or segment does not show it.
+        root: the folder.
+        description: its dataset.json, if it has one.
+        notices: warnings about its files and declarations.
+    """
+
+    format: str
+    cases: tuple[Case, ...]
+    channels: tuple[str, ...]
+    labels: Labels
+    unopened: int = 0
+    undrawn: tuple[str, ...] = ()
+    label_values: Mapping[str, int] = field(default_factory=dict)
+    overlapping: bool = False
+    missing_is_empty: bool = False
+    root: Path | None = None
+    description: Path | None = None
+    notices: tuple[Notice, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Checked(Generic[T]):
+    """A case and what was found.
+
+    Attributes:
+        values: those in the label map; None if it cannot be read.
+        problem: why the case cannot be used.
+        kept: what was made of it.
+        findings: what deserves a warning.
+        image_digest: equal for cases whose images have the same voxels.
+        label_digest: likewise for their labels.
+        copy_of: the case with the same images and labels that is used instead.
+    """
+
+    case: Case
+    values: frozenset[int] | None = None
+    problem: RefusedError | None = None
+    kept: T | None = None
+    findings: frozenset[NoticeCode] = frozenset()
+    image_digest: str | None = None
+    label_digest: str | None = None
+    copy_of: str | None = None
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether it is sound, and no copy."""
+        return self.problem is None and self.copy_of is None

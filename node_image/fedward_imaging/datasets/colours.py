@@ -1,0 +1,47 @@
+"""Offer a picture that is declared as one channel also as red, green and blue."""
+
+from __future__ import annotations
+
+import math
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Folder, Volume
+from fedward_imaging.io.formats import PICTURES, ending_of
+from fedward_protocol.reasons import RefusedError
+
+COLOURS = ("red", "green", "blue")
+
+_SAMPLE = 9
+
+
+def colour_index(channel: str) -> int | None:
+    """Return the position in a picture of a channel that is named after a colour, such as "green" or "g"."""
+    return next((index for index, name in enumerate(COLOURS) if channel in (name, name[0])), None)
+
+
+def with_colours(folder: Folder) -> Folder:
+    """Add the colours to each case, and make them the data set's channels if most pictures are in colour."""
+    paths = [volume.path for case in folder.cases for volume in case.images.values()]
+    if len(folder.channels) != 1 or not paths or any(ending_of(path.name) not in PICTURES for path in paths):
+        return folder
+    cases = []
+    for case in folder.cases:
+        images = dict(case.images)
+        for volume in case.images.values():
+            images |= {colour: Volume(volume.path, index, 3) for index, colour in enumerate(COLOURS)}
+        cases.append(replace(case, images=images))
+    is_colour = folder.channels == ("rgb",) or _are_mostly_in_colour(paths)
+    return replace(folder, cases=tuple(cases), channels=COLOURS if is_colour else folder.channels)
+
+
+def _are_mostly_in_colour(paths: list[Path]) -> bool:
+    from fedward_imaging.io.reading import read_file  # layouts are imported without image libraries
+
+    votes = []
+    for path in paths[:: math.ceil(len(paths) / _SAMPLE)]:
+        with suppress(RefusedError):  # reported when the case is checked
+            file = read_file(path)
+            votes.append(file.is_colour and bool((file.values != file.values[..., :1]).any()))
+    return 2 * sum(votes) > len(votes)

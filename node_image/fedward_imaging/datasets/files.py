@@ -1,0 +1,81 @@
+"""List a folder's files, and choose among those that differ only in their ending."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.io.formats import ENDINGS, SEGMENTS, ending_of
+from fedward_protocol.reasons import Reason, RefusedError
+
+_OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
+
+
+def walk(root: Path) -> tuple[list[Path], int]:
+    """List a folder's files at any depth, sorted, without hidden ones.
+
+    Links to folders are followed; each folder is visited once, so a link back up does no harm.
+
+    Returns:
+        The files, and the number of sub-folders that cannot be opened: `lost+found`, for instance, or a link to a
+        folder outside the mounted volume.
+
+    Raises:
+        RefusedError: DATASET_EMPTY, or DATASET_UNREADABLE if the folder itself cannot be opened.
+    """
+    try:
+        if not any(root.iterdir()):
+            raise FileNotFoundError
+    except (FileNotFoundError, NotADirectoryError):
+        detail = "the data set's folder is missing or empty; check the volume's path"
+        raise RefusedError(Reason.DATASET_EMPTY, detail) from None
+    except OSError as error:
+        detail = f"the data set's folder cannot be opened ({type(error).__name__})"
+        raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
+    files: list[Path] = []
+    unopened: list[OSError] = []
+    visited = set()
+    for folder, folders, names in os.walk(root, onerror=unopened.append, followlinks=True):
+        status = Path(folder).stat()
+        if (status.st_dev, status.st_ino) in visited:
+            folders.clear()
+            continue
+        visited.add((status.st_dev, status.st_ino))
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        files += [Path(folder, name) for name in sorted(names) if not name.startswith(".")]
+    # A broken link to an image is a file of its case that cannot be read; any other may have been a folder.
+    lost = {path for path in files if not ending_of(path.name) and not os.access(path, os.F_OK)}
+    return [path for path in files if path not in lost], len(unopened) + len(lost)
+
+
+def versions(files: Iterable[Path]) -> list[list[Path]]:
+    """Group the image files that differ only in their ending, the preferred one first."""
+    groups = defaultdict(list)
+    for path in files:
+        if ending := ending_of(path.name):
+            groups[stem_of(str(path)), ending in SEGMENTS].append(path)
+    return [sorted(group, key=lambda path: ENDINGS.index(ending_of(path.name))) for group in groups.values()]
+
+
+def distinct_images(files: Iterable[Path]) -> list[Path]:
+    """Return the preferred version of each image file."""
+    return [group[0] for group in versions(files)]
+
+
+def names_by_path(paths: list[Path]) -> list[str]:
+    """Name cases by their paths below the folder that holds them all: P1/first and P2/first give P1_first, P2_first."""
+    paths = [Path(os.path.normpath(path.absolute())) for path in paths]
+    common = os.path.commonpath([path.parent for path in paths])
+    return [stem_of("_".join(path.relative_to(common).parts)) for path in paths]
+
+
+def count_kinds(files: Iterable[Path]) -> str:
+    """Count files by ending. Only known endings are named, because a name may hold anything."""
+    counts = Counter(
+        next((ending for ending in (*ENDINGS, *_OTHER_ENDINGS) if path.name.lower().endswith(ending)), "other")
+        for path in files
+    )
+    return ", ".join(f"{count} {kind} files" for kind, count in counts.most_common()) or "no files"

@@ -1,0 +1,108 @@
+"""Relate a data set's labels to the regions that a job segments."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Folder, Labels
+from fedward_imaging.datasets.description import invalid
+from fedward_imaging.datasets.names import label_name
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+BRATS_REGIONS = {
+    "wt": ("whole tumour", "oedema", "core", "enhancing"),
+    "tc": ("tumour core", "core", "enhancing"),
+    "et": ("enhancing",),
+}
+"""Whole tumour, tumour core and enhancing tumour: what is segmented where a job names no regions."""
+
+
+def region_names(data: Data) -> tuple[str, ...]:
+    """Return what is segmented, in the order of the network's outputs: sorted, as in a stored plan."""
+    return tuple(sorted(data.regions) if data.regions else BRATS_REGIONS)
+
+
+def region_codes(labels: Labels, data: Data) -> tuple[NDArray[np.unsignedinteger[Any]], NDArray[np.uint8]]:
+    """Number the parts into which the job's regions divide a label map; part 0 is in no region.
+
+    Returns:
+        The part of each label value (65536; uint8, or uint16 for more than 255 parts), and whether a part belongs to
+        a region (parts, regions): 0 for no, 1 for yes, 2 for voxels to ignore.
+
+    Raises:
+        RefusedError: LABEL_CONVENTION if the data set does not name the labels.
+    """
+    regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data)]
+    if not data.regions and not set() < regions[2] < regions[1] < regions[0]:
+        detail = f"{_known(labels)}, which is no brain tumour; set data.regions to what to segment"
+        raise RefusedError(Reason.LABEL_CONVENTION, detail)
+    rows: dict[int, bytearray] = defaultdict(lambda: bytearray(len(regions)))
+    for index, values in enumerate(regions):
+        for value in values:
+            rows[value][index] = 1
+    for value in labels.get(IGNORE, ()):
+        rows[value] = bytearray([2] * len(regions))
+    parts = sorted({bytes(len(regions)), *map(bytes, rows.values())})
+    numbers = {part: number for number, part in enumerate(parts)}
+    codes = np.zeros(MOST_LABELS, np.min_scalar_type(len(parts)))
+    codes[list(rows)] = [numbers[bytes(row)] for row in rows.values()]
+    return codes, np.stack([np.frombuffer(part, np.uint8) for part in parts])
+
+
+def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
+    """Return for each region whether it has a label that the site has not drawn."""
+    return tuple(any(name in folder.undrawn for name in names) for names in _region_labels(folder.labels, data))
+
+
+def _region_labels(labels: Labels, data: Data) -> list[list[str]]:
+    """Return each region's labels in the data set's spelling."""
+    spellings = defaultdict(list)
+    for name in labels:
+        spellings[label_name(name)].append(name)
+    if not data.regions:
+        return [[own for name in names for own in spellings[name]] for names in BRATS_REGIONS.values()]
+    regions = []
+    for region in region_names(data):
+        found = []
+        for name in data.regions[region]:
+            if label_name(name) not in spellings:
+                raise RefusedError(Reason.LABEL_CONVENTION, f"data.regions.{region} names {name!r}; {_known(labels)}")
+            # Synonyms such as necrosis and non-enhancing tumour stay apart where a data set has both.
+            found += [name] if name in labels else spellings[label_name(name)]
+        regions.append(found)
+    return regions
+
+
+def _known(labels: Labels) -> str:
+    return f"the data set's labels are {', '.join(list(labels)[:10])}"
+
+
+def painting_order(labels: Labels, class_order: Sequence[int]) -> dict[str, int]:
+    """Return the labels to segment with their values in a label map; a later label covers an earlier one.
+
+    Without nnU-Net's `regions_class_order`, labels of more values come first, each with a value that no later one has.
+    """
+    names = [name for name, values in labels.items() if name != IGNORE and values != {0}]
+    if class_order:
+        if len(class_order) != len(names) or 0 in class_order:
+            raise invalid(f'must give {len(names)} values above 0 in "regions_class_order", one for each label')
+        return dict(zip(names, class_order, strict=True))
+    names.sort(key=lambda name: -len(labels[name]))
+    painted = {}
+    covered = {0}
+    for name in reversed(names):
+        painted[name] = min(labels[name] - covered or labels[name] - {0})
+        covered |= labels[name]
+    return {name: painted[name] for name in names}
+
+
+def share_values(labels: Labels) -> bool:
+    """Return whether a value belongs to several labels."""
+    values = [value for name, own in labels.items() if name != IGNORE for value in own - {0}]
+    return len(set(values)) < len(values)

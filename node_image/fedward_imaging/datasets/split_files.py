@@ -1,0 +1,116 @@
+"""Read the files in which a data set fixes its split: split.json, nnU-Net's folds and TotalSegmentator's meta.csv."""
+
+from __future__ import annotations
+
+import csv
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Notice
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.json_files import read_json, read_text
+from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_protocol.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+SPLIT = "split.json"
+
+_FOLDS = "splits_final.json"
+_TABLE = "meta.csv"
+_TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
+
+
+def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
+    """Set the sides that a folder's split.json gives, if it has one."""
+    if not os.path.lexists(folder / SPLIT):
+        return cases
+    listed = read_json(folder / SPLIT, Reason.MALFORMED)
+    if not _holds_names(listed, {TRAINING, VALIDATION}):
+        detail = f'{SPLIT} must be {{"training": [case names], "validation": [case names]}}; leave test cases out'
+        raise RefusedError(Reason.MALFORMED, detail)
+    return _follow(SPLIT, cases, listed[TRAINING], listed[VALIDATION])
+
+
+def with_sides(folder: Folder, description: Description) -> Folder:
+    """Set the sides that the files beside dataset.json give. The root's split.json is read when dividing."""
+    cases: Sequence[Case] = folder.cases
+    if folder.format == "masks" and (description.folder / _TABLE).exists():
+        cases = _follow_table(description.folder / _TABLE, cases)
+    entries = description.document.get("training")
+    lists_folds = isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
+    has_folds = lists_folds or (description.folder / _FOLDS).exists()
+    if description.fold is not None and not lists_folds:
+        cases = _follow_fold(description.folder / _FOLDS, description.fold, cases)
+    if description.folder != folder.root:
+        cases = follow_split_json(description.folder, cases)
+    notices = folder.notices
+    if has_folds and description.fold is None:
+        message = "the data set has cross-validation folds, but chooses none, so they do not decide the split"
+        notices += (Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, 'Set "validationFold" in dataset.json.'),)
+    return replace(folder, cases=tuple(cases), notices=notices)
+
+
+def _holds_names(listed: Any, keys: set[str]) -> bool:
+    if not isinstance(listed, dict) or listed.keys() != keys:
+        return False
+    return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in listed.values())
+
+
+def _follow(source: str, cases: Sequence[Case], training: list[str], validation: list[str]) -> list[Case]:
+    names = CaseNames(case.name for case in cases)
+    trained = dict.fromkeys(map(names.resolve, training), TRAINING)
+    held_out = dict.fromkeys(map(names.resolve, validation), VALIDATION)
+    sides = trained | held_out
+    if absent := sides.keys() - names.names:
+        detail = f"lists {len(absent)} cases that are not in the folder; correct or remove their names"
+    elif both := trained.keys() & held_out.keys():
+        detail = f"puts {len(both)} patients in both training and validation; keep each on one side"
+    elif any(case.side in (VALIDATION, TEST) and normal_name(case.name) in trained for case in cases):
+        detail = "trains on cases that the data set holds out elsewhere; keep one of the two splits"
+    else:
+        return [replace(case, side=sides.get(normal_name(case.name), "")) for case in cases]
+    raise RefusedError(Reason.MALFORMED, f"{source} {detail}")
+
+
+def _follow_fold(path: Path, fold: int, cases: Sequence[Case]) -> list[Case]:
+    if not path.exists():
+        raise invalid(f'has a "validationFold", but there are no folds; put {_FOLDS} beside it')
+    folds = read_json(path, Reason.MALFORMED)
+    if not isinstance(folds, list) or fold >= len(folds) or not _holds_names(folds[fold], {"train", "val"}):
+        detail = f'{_FOLDS} must be a list with {{"train": [case names], "val": [case names]}} at position {fold}'
+        raise RefusedError(Reason.MALFORMED, detail)
+    return _follow(_FOLDS, cases, folds[fold]["train"], folds[fold]["val"])
+
+
+def _follow_table(path: Path, cases: Sequence[Case]) -> Sequence[Case]:
+    sides = _read_table(path)
+    if not sides:
+        return cases
+    found = [sides.get(normal_name(case.name), "") for case in cases]
+    # A part of the data set often comes with the whole table, and may have none of its few validation cases.
+    undecided = None if VALIDATION in found else TRAINING
+    return [replace(case, side=None if side == undecided else side) for case, side in zip(cases, found, strict=True)]
+
+
+def _read_table(path: Path) -> dict[str, str]:
+    lines = read_text(path, Reason.MALFORMED).splitlines()
+    start = next((number for number, line in enumerate(lines) if "split" in line.lower()), None)
+    if start is None:
+        return {}
+    form = f'{_TABLE} must give each "image_id" one "split": train, val or test'
+    sides: dict[str, str] = {}
+    rows = csv.reader(lines[start:], delimiter=max(";,\t|", key=lines[start].count), skipinitialspace=True)
+    try:
+        columns = [cell.strip().lower() for cell in next(rows)]
+        for row in rows:
+            cells = dict(zip(columns, map(str.strip, row), strict=False))
+            if any(cells.values()):
+                side = _TABLE_SIDES[cells["split"].lower()]
+                if sides.setdefault(normal_name(cells["image_id"]), side) != side:
+                    raise KeyError
+    except (KeyError, csv.Error):
+        raise RefusedError(Reason.MALFORMED, f"{form}; correct line {start + rows.line_num}") from None
+    return sides

@@ -1,0 +1,162 @@
+"""Find the scans to apply a model to."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+
+from fedward_imaging.datasets.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.colours import colour_index
+from fedward_imaging.datasets.description import DESCRIPTION, read_description
+from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
+from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
+from fedward_imaging.datasets.names import channel_name, stem_of
+from fedward_imaging.datasets.scans import Images, read_images
+from fedward_imaging.io.formats import ending_of, same_format
+from fedward_protocol.reasons import Reason, RefusedError
+
+__all__ = ["Images", "find_scans", "read_images"]
+
+_LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
+_MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
+
+_Part = tuple[int | str | None, Path]
+"""A file, with the number or name of the channel at the end of its name."""
+
+
+def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
+    """Group files into scans with distinct names.
+
+    A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
+    volumes of a file follow a dataset.json in their folder or the one above, else the order of `channels`.
+
+    Args:
+        inputs: files, and folders that are searched at any depth, without the labels in them.
+        channels: the model's.
+
+    Raises:
+        RefusedError: DATASET_EMPTY if an input is missing or has no image.
+    """
+    groups: dict[Path, list[_Part]] = defaultdict(list)
+    for path in _image_files(inputs):
+        scan, channel = _split_name(path, channels)
+        groups[scan].append((channel, path))
+    numbering = cache(partial(_numbering, channels=channels))
+    found = []
+    for scan, parts in groups.items():
+        first_file = parts[0][1]
+        found += _cases(scan, parts, channels, numbering(first_file.parent))
+    if len(inputs) == 1 and inputs[0].is_file():
+        # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
+        found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
+    return _with_distinct_names(found)
+
+
+def _image_files(inputs: Sequence[Path]) -> list[Path]:
+    found = []
+    for given in inputs:
+        if not given.exists():
+            raise RefusedError(Reason.DATASET_EMPTY, "an input does not exist; check its path")
+        if given.is_dir():
+            found += _images_in(given.resolve())
+        else:
+            found.append(given.parent.resolve() / given.name)
+    found = list(dict.fromkeys(found))
+    unpacked = {
+        path
+        for first, *others in versions(found)
+        for path in others
+        if same_format(ending_of(path.name), ending_of(first.name))
+    }
+    return [path for path in found if path not in unpacked]
+
+
+def _images_in(folder: Path) -> list[Path]:
+    files, _ = walk(folder)
+    images = []
+    for path in files:
+        folders = map(str.lower, path.relative_to(folder).parts[:-1])
+        if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
+            images.append(path)
+    if not images:
+        detail = f"no scan found among {count_kinds(files)}; expected NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
+        raise RefusedError(Reason.DATASET_EMPTY, detail)
+    return images
+
+
+def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
+    """Return the path that a file's scan is named after, and the file's channel."""
+    stem = stem_of(path.name)
+    known = (*channels, *_MODALITIES)
+    if channel_name(stem) in known:
+        return path.parent, channel_name(stem)
+    for separator in re.finditer(r"(?<=[^.])[-_]", stem):
+        scan = path.with_name(stem[: separator.start()])
+        rest = channel_name(stem[separator.end() :])
+        if rest in known and len(rest) > 1:  # eye_R is rather a right eye than a red channel
+            return scan, rest
+        if separator[0] == "_" and re.fullmatch(r"\d{4}", rest):
+            return scan, int(rest)
+    return path, None
+
+
+def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
+    for parent in (folder, folder.parent):
+        if (parent / DESCRIPTION).is_file():
+            declared = read_description(parent / DESCRIPTION).channels
+            if not set(channels).isdisjoint(declared.values()):
+                return declared
+    return dict(enumerate(channels))
+
+
+def _cases(
+    scan: Path, parts: list[_Part], channels: Sequence[str], numbering: Mapping[int, str]
+) -> list[tuple[Path, Case]]:
+    """Return the scans in a group of files, each with the path that it is named after."""
+
+    def whole(path: Path) -> Case:
+        return Case("", {name: Volume(path, number, max(numbering) + 1) for number, name in numbering.items()}, None)
+
+    keys = [key for key, _ in parts]
+    if keys in ([None], [0]):
+        return [(scan, whole(parts[0][1]))]
+    is_colour = all(colour_index(name) is not None for name in channels)
+    needs_one_file = len(numbering) == 1 or is_colour
+    named = [(numbering.get(key) if isinstance(key, int) else key, path) for key, path in parts]
+    images = {name: Volume(path) for name, path in named if name is not None and name in channels}
+    is_numbered = all(isinstance(key, int) for key in keys)
+    # The digits of IMG_0017 number scans and not channels.
+    has_other_numbers = is_numbered and not set(keys) <= set(numbering)
+    is_one_file_each = has_other_numbers and (needs_one_file or 0 not in keys)
+    is_other_modality = not is_numbered and channels[0] in _MODALITIES
+    if is_one_file_each or (is_colour and is_numbered) or not (images or is_other_modality or is_numbered):
+        return [(path, whole(path)) for _, path in parts]
+    case = Case("", images, None)
+    if has_other_numbers or sum(name in images for name, _ in named) > len(images):
+        detail = f"a scan has more files than channels; give one file for each of {', '.join(channels)}"
+        case = replace(case, fault=(Reason.CASE_UNREADABLE, detail))
+    # A lone file keeps its name, unless that is only the channel's.
+    is_lone = len(parts) == 1 and needs_one_file and scan != parts[0][1].parent
+    return [(parts[0][1] if is_lone else scan, case)]
+
+
+def _with_distinct_names(found: list[tuple[Path, Case]]) -> list[Case]:
+    """Name scans so that their label maps do not overwrite each other, even where file names ignore case."""
+    alike = defaultdict(list)
+    for path, case in found:
+        alike[stem_of(path.name).casefold()].append((path, case))
+    cases = []
+    taken: Counter[str] = Counter()
+    for group in sorted(alike.values(), key=len):
+        for name, (_, case) in zip(names_by_path([path for path, _ in group]), group, strict=True):
+            while taken[name.casefold()]:
+                taken[name.casefold()] += 1
+                name = f"{name}_{taken[name.casefold()]}"
+            taken[name.casefold()] = 1
+            cases.append(replace(case, name=name))
+    return sorted(cases, key=lambda case: case.name)

@@ -1,0 +1,123 @@
+"""Bring the files of one case onto one grid without resampling, or report why they do not fit."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.io.grids import Affine, Grid, coincide, distance, scaled, turn_like
+from fedward_imaging.io.image_file import ImageFile, unreadable
+from fedward_protocol.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], findings: set[NoticeCode]) -> NDArray[Any]:
+    """Return a file's values on the axes of another file.
+
+    Args:
+        file: what is aligned.
+        reference: the file whose grid counts.
+        names: what to call the two in an error.
+        findings: receives what deserves a warning.
+
+    Raises:
+        RefusedError: AFFINE_MISMATCH, or CASE_UNREADABLE if only one is a single slice.
+    """
+    if file.is_raster or reference.is_raster:
+        values = _by_index(file, reference, findings)
+    else:
+        values = _by_position(file, reference, findings)
+    if values is not None:
+        return values
+    is_flat = [1 in each.grid.shape for each in (file, reference)]
+    if sum(is_flat) == 1 and not file.segments:
+        raise unreadable(f"{names[is_flat.index(True)]} is no 3D image, unlike the rest of its case; export all slices")
+    raise RefusedError(Reason.AFFINE_MISMATCH, _explain(file, reference, *names))
+
+
+def _by_index(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) -> NDArray[Any] | None:
+    if file.grid.shape != reference.grid.shape:
+        return None
+    for each in (file, reference):
+        # ITK-SNAP and 3D Slicer give a picture LPS axes. With any others, rows and columns may be swapped.
+        is_lps = np.array_equal(np.sign(each.grid.affine[:3, :3]), np.diag([-1, -1, 1]))
+        if not (each.is_raster or is_lps):
+            return None
+    if file.exif_orientation != reference.exif_orientation:
+        findings.add(NoticeCode.EXIF_APPLIED)
+    return file.values
+
+
+def _by_position(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) -> NDArray[Any] | None:
+    own = file.grid.affine
+    target = reference.grid.affine
+    shape = reference.grid.shape
+    # A label map that was saved with only the image's affine has lost the image's unit.
+    for affine in (own, scaled(own, reference.unit / file.unit)):
+        if (values := _fit(file.values, affine, target, shape)) is not None:
+            return values
+    # A program that prefers the qform writes it as the only position of what it derives.
+    for first, second in ((own, reference.qform), (file.qform, target)):
+        if (values := _fit(file.values, first, second, shape)) is not None:
+            findings.add(NoticeCode.QFORM_USED)
+            return values
+    return _uncrop(file, reference.grid) if file.segments else None
+
+
+def _fit(
+    values: NDArray[Any], own: Affine | None, target: Affine | None, shape: tuple[int, ...]
+) -> NDArray[Any] | None:
+    if own is None or target is None:
+        return None
+    values, own = turn_like(values, own, target)
+    return values if values.shape[:3] == shape and coincide(own, target, shape) else None
+
+
+def _uncrop(file: ImageFile, grid: Grid) -> NDArray[Any] | None:
+    """Place a segmentation that 3D Slicer cropped or padded, if all that is drawn lies on the grid's voxels."""
+    whole = np.zeros((*grid.shape, file.values.shape[3]), file.values.dtype, order="F")
+    drawn = np.count_nonzero(file.values)
+    if not drawn:
+        return whole
+    values, affine = turn_like(file.values, file.grid.affine, grid.affine)
+    offset = np.rint(np.linalg.solve(grid.affine, affine[:, 3])[:3]).astype(int)
+    shift = np.eye(4)
+    shift[:3, 3] = offset
+    start = np.maximum(offset, 0)
+    stop = np.minimum(offset + values.shape[:3], grid.shape)
+    # One voxel more, so that the thickness of a single slice is compared too.
+    extent = tuple(size + 1 for size in values.shape[:3])
+    if (stop <= start).any() or not coincide(affine, grid.affine @ shift, extent):
+        return None
+    inside = values[tuple(map(slice, start - offset, stop - offset))]
+    whole[tuple(map(slice, start, stop))] = inside
+    return whole if np.count_nonzero(inside) == drawn else None
+
+
+def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> str:
+    values, affine = turn_like(file.values, file.grid.affine, reference.grid.affine)
+    shape = values.shape[:3]
+    wanted = reference.grid.shape
+    has_same_sizes = sorted(shape) == sorted(wanted)
+    if has_same_sizes and file.exif_orientation != reference.exif_orientation:
+        return f"{name} and {other} differ in their EXIF orientation; save both upright"
+    if file.is_raster != reference.is_raster:
+        return f"of {name} and {other}, only one has a position in space; save both in one format and size"
+    if file.segments:
+        return f"the segments do not lie on the voxels of {other}; save them with that image as their source geometry"
+    if has_same_sizes and file.has_position != reference.has_position:
+        lost, kept = (other, name) if file.has_position else (name, other)
+        return (
+            f"{lost} has lost the position in its header; if it fits {kept} voxel by voxel, copy the affine: "
+            "nibabel.Nifti1Image(values, other.affine)"
+        )
+    if shape != wanted:
+        return f"{name} has {shape} voxels and {other} {wanted}; resample one of them"
+    if _fit(file.values, file.qform, reference.qform, wanted) is not None:
+        return f"{name} and {other} agree in qform but not in sform; if they fit voxel by voxel, copy the sform"
+    apart = distance(affine, reference.grid.affine, wanted)
+    return (
+        f"{name} and {other} lie {apart:.1f} mm apart; copy the affine if they fit voxel by voxel, else register them"
+    )

@@ -1,0 +1,102 @@
+"""What the reader of each format returns, and the limits that all of them apply."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.io.grids import Affine, Grid
+from fedward_protocol.reasons import Reason, RefusedError
+
+MOST_VOXELS = 1 << 31
+"""Of one file, over all of its channels."""
+
+_MILLIMETRES = {
+    1e3: ("m", "meter", "metre"),
+    25.4: ("inch",),
+    10.0: ("cm", "centimeter", "centimetre"),
+    1.0: ("mm", "millimeter", "millimetre", "pixel", ""),
+    1e-3: ("um", "µm", "μm", "\\u00b5m", "micron", "micrometer", "micrometre"),
+    1e-6: ("nm", "nanometer", "nanometre"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Segment:
+    """A segment of 3D Slicer: the voxels of a layer that have a value, or any but 0 if the value is None."""
+
+    name: str
+    layer: int
+    value: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class ImageFile:
+    """The content of a file.
+
+    Attributes:
+        values: (X, Y, Z, channels) on the file's own axes, in the stored type unless they are scaled.
+        unit: the file's unit of length in millimetres; the affines are already converted.
+        qform: NIfTI's second affine, if the file has both.
+        segments: those of a .seg.nrrd file, whose channels are layers.
+        is_raster: the format has no position in space, such as PNG or TIFF.
+        is_colour: the channels are red, green and blue.
+        exif_orientation: the EXIF orientation that was applied; 1 is none.
+    """
+
+    values: NDArray[Any]
+    grid: Grid
+    unit: float = 1.0
+    qform: Affine | None = None
+    segments: tuple[Segment, ...] = ()
+    is_raster: bool = False
+    is_colour: bool = False
+    exif_orientation: int = 1
+
+    @property
+    def affine(self) -> Affine:
+        """The affine on the closest RAS axes."""
+        return self.grid.ras_affine
+
+    @property
+    def has_position(self) -> bool:
+        """Whether the header contains the position of the voxels."""
+        header = self.grid.header
+        if header is not None and not (header["sform_code"] or header["qform_code"]):
+            return False
+        # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
+        return not np.allclose(np.abs(self.grid.affine), np.eye(4))
+
+
+def unreadable(detail: str) -> RefusedError:
+    """Return the error for a file that cannot be used; `detail` must not name the file."""
+    return RefusedError(Reason.CASE_UNREADABLE, detail)
+
+
+def check_size(shape: Iterable[int]) -> None:
+    """Refuse a header's shape before memory is allocated for it."""
+    sizes = tuple(map(int, shape))
+    if len(sizes) < 2 or min(sizes) < 1:
+        raise unreadable(f"a file has {sizes} voxels and is no 2D or 3D image; export it again")
+    if math.prod(sizes) > MOST_VOXELS:
+        raise unreadable(f"a file declares {sizes} voxels, and the limit is {MOST_VOXELS:,}; crop or resample it")
+
+
+def with_four_axes(values: NDArray[Any], spatial: int) -> NDArray[Any]:
+    """Reshape an array whose first two or three axes are spatial to (X, Y, Z, channels)."""
+    if spatial == 2:
+        values = values[:, :, None]
+    return values.reshape(*values.shape[:3], -1)
+
+
+def millimetres(unit: str) -> float:
+    """Return the length of a unit."""
+    for length, names in _MILLIMETRES.items():
+        if unit.strip().lower().removesuffix("s") in names:
+            return length
+    raise unreadable("a file declares an unknown unit of length; use m, cm, mm, um or nm")

@@ -1,0 +1,35 @@
+"""Read MetaImage, GIPL, MINC, VTK, MRC and ITK's HDF5 with SimpleITK."""
+
+from __future__ import annotations
+
+import threading
+from pathlib import Path
+
+import numpy as np
+
+from fedward_imaging.io.grids import LPS_TO_RAS, Grid, affine_of
+from fedward_imaging.io.image_file import ImageFile, check_size, with_four_axes
+
+_READING = threading.Lock()
+"""HDF5, with which ITK also probes other files, is not thread-safe."""
+
+
+def read_itk(path: Path) -> ImageFile:
+    """Read a file; a fourth axis and the components of a voxel become channels."""
+    import SimpleITK  # large, and most data sets do not need it
+
+    reader = SimpleITK.ImageFileReader()
+    reader.SetFileName(bytes(path).decode())  # raises for a name that is not UTF-8, which SimpleITK cannot take
+    with _READING:
+        reader.ReadImageInformation()
+        check_size([*reader.GetSize(), reader.GetNumberOfComponents()])
+        image = reader.Execute()
+    dimensions = image.GetDimension()
+    spatial = min(dimensions, 3)
+    values = SimpleITK.GetArrayFromImage(image).T
+    if values.ndim > dimensions:
+        values = np.moveaxis(values, 0, -1)
+    values = with_four_axes(values, spatial)
+    steps = (np.reshape(image.GetDirection(), (dimensions, dimensions)) * image.GetSpacing()).T
+    affine = affine_of(steps[:spatial, :spatial], np.array(image.GetOrigin()[:spatial]))
+    return ImageFile(values, Grid(values.shape[:3], LPS_TO_RAS @ affine))

@@ -1,0 +1,67 @@
+"""Read NIfTI, Analyze and FreeSurfer's MGH with nibabel."""
+
+from __future__ import annotations
+
+import math
+from pathlib import Path
+from typing import Any
+
+import nibabel
+import numpy as np
+from numpy.lib.recfunctions import structured_to_unstructured
+from numpy.typing import NDArray
+
+from fedward_imaging.io.grids import Affine, Grid, is_invertible, scaled
+from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, with_four_axes
+
+_UNITS = {1: 1e3, 3: 1e-3}
+"""Metres and micrometres, by the lowest three bits of xyzt_units."""
+_BEST_COMPRESSION = 1032
+"""Of deflate."""
+_CHUNK_VOXELS = 1 << 19
+
+
+def read_nifti(path: Path) -> ImageFile:
+    """Read a file; its sform takes precedence over its qform."""
+    stored: Any = nibabel.load(path)
+    check_size(stored.shape)
+    values = _read_voxels(stored)
+    is_colour = values.dtype.names is not None
+    if is_colour:
+        values = structured_to_unstructured(values)[..., :3]
+    values = with_four_axes(values, min(stored.ndim, 3))
+    if not isinstance(stored.header, nibabel.Nifti1Header):
+        return ImageFile(values, Grid(values.shape[:3], stored.affine.astype(np.float64)), is_colour=is_colour)
+    header: Any = stored.header
+    unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
+    grid = Grid(values.shape[:3], scaled(stored.affine, unit), header=header)
+    return ImageFile(values, grid, unit, _qform(header, unit), is_colour=is_colour)
+
+
+def _qform(header: Any, unit: float) -> Affine | None:
+    if not (header["sform_code"] and header["qform_code"]):
+        return None
+    try:
+        qform = scaled(header.get_qform(), unit)
+    except ValueError:  # an invalid quaternion does no harm beside an sform
+        return None
+    return qform if is_invertible(qform) else None
+
+
+def _read_voxels(stored: Any) -> NDArray[Any]:
+    """Read in chunks: nibabel holds two copies, fills all that a header claims, and stops before gzip's checksum."""
+    proxy = stored.dataobj
+    holder = stored.file_map["image"]
+    count = math.prod(map(int, proxy.shape))
+    if count * proxy.dtype.itemsize > _BEST_COMPRESSION * Path(holder.filename).stat().st_size:
+        raise unreadable(f"a file is cut short: it is too small for its {count:,} voxels; copy or export it again")
+    is_scaled = (proxy.slope, proxy.inter) != (1, 0) and proxy.dtype.kind in "iuf"
+    values = np.empty(count, np.float32 if is_scaled else proxy.dtype.newbyteorder("="))
+    with holder.get_prepare_fileobj("rb") as stream:
+        stream.seek(proxy.offset)
+        for start in range(0, count, _CHUNK_VOXELS):
+            target = values[start : start + _CHUNK_VOXELS]
+            chunk = np.frombuffer(stream.read(target.size * proxy.dtype.itemsize), proxy.dtype, target.size)
+            target[:] = chunk * np.float64(proxy.slope) + proxy.inter if is_scaled else chunk
+        stream.read(1)  # reaching the end verifies the checksum
+    return values.reshape(proxy.shape, order="F")

@@ -1,0 +1,105 @@
+"""Read NRRD with pynrrd, including the segments of 3D Slicer's .seg.nrrd."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import nrrd
+import numpy as np
+
+from fedward_imaging.io.grids import Affine, Grid, affine_of
+from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millimetres, unreadable, with_four_axes
+
+_LONGEST_HEADER = 16 << 20
+_SIGNS = {
+    "right-anterior-superior": (1, 1, 1),
+    "ras": (1, 1, 1),
+    "left-anterior-superior": (-1, 1, 1),
+    "las": (-1, 1, 1),
+}
+_LPS = (-1, -1, 1)
+"""Any other space is read as left-posterior-superior, as ITK does."""
+
+
+def read_nrrd(path: Path) -> ImageFile:
+    """Read a file; axes that are not spatial become channels."""
+    with path.open("rb") as stream:
+        header = _read_header(stream)
+        check_size(header["sizes"])
+        values = nrrd.read_data(header, stream, str(path))
+    axes = _spatial_axes(header)
+    values = with_four_axes(np.moveaxis(values, axes, range(len(axes))), len(axes))
+    is_colour = any(kind.lower() in ("rgb-color", "rgba-color") for kind in header.get("kinds", ()))
+    if is_colour:
+        values = values[..., :3]
+    grid = Grid(values.shape[:3], _affine(header, axes))
+    return ImageFile(values, grid, _units(header, axes)[0], segments=_segments(header), is_colour=is_colour)
+
+
+def read_segments(path: Path) -> tuple[Segment, ...]:
+    """Read only the list of segments. A damaged file has none; reading it in full gives the reason."""
+    try:
+        if not path.is_file():
+            return ()
+        with path.open("rb") as stream:
+            return _segments(_read_header(stream))
+    except Exception:  # noqa: BLE001 - a damaged header makes pynrrd raise anything
+        return ()
+
+
+def _read_header(stream: BinaryIO) -> dict[str, Any]:
+    lines = []
+    while line := stream.readline(_LONGEST_HEADER).strip():
+        if stream.tell() >= _LONGEST_HEADER:
+            raise unreadable(f"an NRRD header is longer than {_LONGEST_HEADER >> 20} MiB; export the file again")
+        # Given bytes, pynrrd drops all but ASCII from the names of segments.
+        try:
+            lines.append(line.decode())
+        except UnicodeDecodeError:
+            lines.append(line.decode("latin-1"))
+    return dict(nrrd.read_header(iter(lines)))
+
+
+def _spatial_axes(header: dict[str, Any]) -> list[int]:
+    if "space directions" in header:
+        steps = header["space directions"]
+        is_spatial = [step is not None and bool(np.isfinite(step).all()) for step in steps]
+    else:
+        kinds = header.get("kinds", ["domain"] * header["dimension"])
+        is_spatial = [kind.lower() in ("domain", "space", "???", "none") for kind in kinds]
+    axes = [axis for axis, spatial in enumerate(is_spatial) if spatial]
+    check_size(header["sizes"][axes])
+    return axes[:3]
+
+
+def _units(header: dict[str, Any], axes: list[int]) -> list[float]:
+    names = header.get("space units", [])[:3]
+    if not names and "units" in header:
+        names = [header["units"][axis] for axis in axes]
+    return [millimetres(name) for name in names] + [1.0] * (3 - len(names))
+
+
+def _affine(header: dict[str, Any], axes: list[int]) -> Affine:
+    if "space directions" in header:
+        steps = np.array([header["space directions"][axis][:3] for axis in axes])
+    else:
+        spacings = header.get("spacings", np.ones(header["dimension"]))
+        steps = np.diag(np.nan_to_num(spacings[axes], nan=1.0))
+    origin = header.get("space origin", np.zeros(3))[:3]
+    space = re.sub(r"(-time|t)$", "", header.get("space", "").lower())
+    factors = np.multiply(_SIGNS.get(space, _LPS), _units(header, axes))
+    return np.diag([*factors, 1.0]) @ affine_of(steps, origin)
+
+
+def _segments(header: dict[str, Any]) -> tuple[Segment, ...]:
+    segments = []
+    for key, name in header.items():
+        if match := re.fullmatch(r"Segment(\d+)_Name", key):
+            number = match[1]
+            value = header.get(f"Segment{number}_LabelValue")
+            # Older files give no values, and have one layer for each segment.
+            layer = header.get(f"Segment{number}_Layer", number if value is None else 0)
+            segments.append(Segment(name, int(layer), None if value is None else int(value)))
+    return tuple(segments)

@@ -1,0 +1,74 @@
+"""Read 2D pictures with Pillow. X runs across and Y down, as a viewer shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Set
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import ExifTags, Image, ImageOps
+
+from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.image_file import ImageFile, unreadable, with_four_axes
+from fedward_imaging.io.itk import read_itk
+
+_FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
+
+
+def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
+    """Read an image, or a label map if its possible values are given."""
+    try:
+        picture = Image.open(path, formats=_FORMATS)
+    except Image.DecompressionBombError as error:
+        raise unreadable("a picture has more than 178 million pixels; cut it into tiles") from error
+    with picture:
+        # A camera's further frames (MPO) are previews.
+        if picture.format in ("PNG", "GIF") and getattr(picture, "n_frames", 1) > 1:
+            raise unreadable("a picture is an animation; save each frame as a file")
+        orientation = picture.getexif().get(ExifTags.Base.Orientation) or 1
+        if picture.format == "PNG" and _has_deep_colour(path):
+            if orientation != 1:
+                raise unreadable("a 16-bit colour picture has an EXIF orientation; save it upright")
+            values = read_itk(path).values  # Pillow drops the lower 8 bits
+        else:
+            ImageOps.exif_transpose(picture, in_place=True)
+            values = with_four_axes(_pixels(picture, labels).swapaxes(0, 1), 2)
+    values = without_alpha(values, is_label=labels is not None)
+    grid = Grid(values.shape[:3], np.eye(4), is_picture=True)
+    return ImageFile(values, grid, is_raster=True, is_colour=values.shape[3] == 3, exif_orientation=orientation)
+
+
+def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
+    """Drop the last of two or four channels, unless a label is drawn in it."""
+    if values.shape[3] not in (2, 4):
+        return values
+    colours = values[..., :-1]
+    is_visible = values[..., -1] > 0
+    if is_label and not is_visible.all() and not np.array_equal(is_visible, colours.any(axis=3)):
+        raise unreadable("a label map is drawn with transparency; save it as a grey picture with background 0")
+    return colours
+
+
+def _has_deep_colour(path: Path) -> bool:
+    with path.open("rb") as stream:
+        bit_depth, colour_type = stream.read(26)[24:]
+    return bit_depth == 16 and colour_type != 0
+
+
+def _pixels(picture: Image.Image, labels: Set[int] | None) -> NDArray[Any]:
+    if picture.mode == "P" and labels is not None:
+        # Encoders store a grey picture with few values as a palette, whose indices then mean nothing.
+        colours = np.asarray(picture.convert("RGBA"))[..., :3]
+        greys = set(np.unique(colours).tolist())
+        is_grey = bool((colours == colours[..., :1]).all())
+        indices = np.asarray(picture)
+        if is_grey and greys <= labels and len(greys) == len(np.unique(indices)):
+            return colours[..., 0]
+        return indices
+    if picture.mode == "1":
+        return np.asarray(picture).astype(np.uint8)
+    if picture.mode in ("P", "PA", "CMYK", "YCbCr", "LAB"):
+        return np.asarray(picture.convert("RGBA"))
+    return np.asarray(picture)

@@ -1,0 +1,78 @@
+"""Read an image file of any supported format."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Set
+from pathlib import Path
+
+from fedward_imaging.io import formats
+from fedward_imaging.io.grids import is_invertible
+from fedward_imaging.io.image_file import ImageFile, unreadable
+from fedward_imaging.io.itk import read_itk
+from fedward_imaging.io.nifti import read_nifti
+from fedward_imaging.io.nrrd_files import read_nrrd
+from fedward_imaging.io.pictures import read_picture
+from fedward_imaging.io.tiff import read_tiff, spacing_file
+from fedward_protocol.reasons import RefusedError
+
+
+def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
+    """Read a file by its ending.
+
+    Args:
+        path: the file.
+        labels: if it is a label map, the values that it may hold. They decide how a palette is read.
+
+    Raises:
+        RefusedError: CASE_UNREADABLE, without the file's name.
+    """
+    ending = formats.ending_of(path.name)
+    if not ending:
+        raise unreadable("a file has an unknown ending; convert it to NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG")
+    try:
+        file = _read(path, ending, labels)
+    except RefusedError:
+        raise
+    except PermissionError as error:
+        raise unreadable("a file may not be read; correct its permissions") from error
+    except MemoryError as error:
+        raise unreadable("a file does not fit into memory; crop it, or allow more memory") from error
+    except Exception as error:  # a damaged file makes its reader raise anything, with the file's name in it
+        kind = "NIfTI" if ending in formats.NIFTI else ending
+        detail = f"a file is cut short, damaged or no {kind} image ({type(error).__name__}); copy or export it again"
+        raise unreadable(detail) from error
+    if file.values.dtype.kind not in "biuf":
+        raise unreadable("a file holds no real numbers; of complex values, save the magnitude")
+    if not is_invertible(file.grid.affine):
+        raise unreadable("a file's header gives its voxels no size or direction; export it again")
+    return file
+
+
+def _read(path: Path, ending: str, labels: Set[int] | None) -> ImageFile:
+    if not path.is_file():  # opening a pipe would block
+        raise FileNotFoundError
+    if ending in formats.NIBABEL:
+        return read_nifti(path)
+    if ending in formats.NRRD:
+        return read_nrrd(path)
+    if ending in formats.TIFF:
+        return read_tiff(path, labels)
+    if ending in formats.PICTURES:
+        return read_picture(path, labels)
+    return read_itk(path)
+
+
+def companions(path: Path) -> list[Path]:
+    """List the files that must be copied with an image: the voxels of a detached header, or a TIFF's spacing."""
+    ending = formats.ending_of(path.name)
+    found: list[Path | None] = []
+    if ending in formats.TIFF:
+        found = [spacing_file(path)]
+    elif ending in (".hdr", ".hdr.gz"):
+        stem = formats.without_ending(path.name)
+        found = [path.with_name(stem + other) for other in (".img", ".img.gz", ".mat")]
+    elif ending.endswith((".mhd", ".nhdr")):
+        names = re.findall(r"(?m)^(?:ElementDataFile *=|data ?file:)(.+)$", path.read_text(errors="replace"))
+        found = [path.parent / name.strip() for name in names]
+    return [each for each in found if each is not None and each.is_file()]

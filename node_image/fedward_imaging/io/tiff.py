@@ -1,0 +1,105 @@
+"""Read TIFF pictures and stacks with tifffile."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Set
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import tifffile
+from numpy.typing import NDArray
+from PIL import Image, ImageSequence
+
+from fedward_imaging.io.formats import without_ending
+from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.image_file import ImageFile, check_size, millimetres, unreadable
+from fedward_imaging.io.itk import read_itk
+from fedward_imaging.io.pictures import read_picture, without_alpha
+
+
+def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
+    """Read an image, or a label map if its possible values are given."""
+    with tifffile.TiffFile(path) as tiff:
+        page = tiff.pages.first
+        shape, axes = _dimensions(tiff)
+        check_size(shape)
+        is_colour = page.photometric == tifffile.PHOTOMETRIC.RGB
+        is_plain = is_colour or page.photometric == tifffile.PHOTOMETRIC.MINISBLACK or page.bitspersample == 1
+        is_upright = page.tags.valueof("Orientation", 1) == 1
+        if shape == page.shape and not (is_plain and is_upright):
+            return read_picture(path, labels)
+        if not is_upright:
+            raise unreadable("a TIFF stack has an orientation tag; save it upright")
+        values = _arrange(_decode(tiff, path, shape), axes)
+        is_picture = values.shape[2] == 1
+        spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
+        if any(page.extrasamples):
+            values = without_alpha(values, is_label=labels is not None)
+    grid = Grid(values.shape[:3], np.diag([*spacing, 1.0]), is_picture)
+    return ImageFile(values, grid, is_raster=True, is_colour=is_colour and values.shape[3] == 3)
+
+
+def spacing_file(path: Path) -> Path | None:
+    """Return the CASE.json in which nnU-Net keeps the spacing of CASE_0000.tif, if it exists."""
+    stem = without_ending(path.name)
+    candidates = [path.with_name(f"{name}.json") for name in (stem, re.sub(r"_\d{4}$", "", stem))]
+    return next(filter(Path.is_file, candidates), None)
+
+
+def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:
+    first, *others = tiff.series
+    if all(series.keyframe.is_reduced for series in others):
+        return first.shape, first.axes
+    # A stack that was written slice by slice.
+    if all(series.shape == first.keyframe.shape for series in tiff.series):
+        return (len(tiff.series), *first.shape), f"Z{first.axes}"
+    raise unreadable("a TIFF file holds several images; save each as a file")
+
+
+def _decode(tiff: Any, path: Path, shape: tuple[int, ...]) -> NDArray[Any]:
+    page = tiff.pages.first
+    if page.compression in tifffile.TIFF.DECOMPRESSORS:
+        pages = None if shape == tiff.series[0].shape else slice(None)
+        return np.asarray(tiff.asarray(key=pages))
+    # tifffile alone decodes neither LZW nor JPEG, and Pillow no colours of more than 8 bits.
+    if page.samplesperpixel > 1 and page.bitspersample > 8:
+        frames = read_itk(path).values.swapaxes(0, 2)
+    else:
+        with Image.open(path, formats=["TIFF"]) as picture:
+            frames = np.stack([np.asarray(each) for each in ImageSequence.Iterator(picture)])
+    if page.axes.startswith("S"):
+        frames = np.moveaxis(frames, -1, 1)
+    return frames.reshape(shape)
+
+
+def _arrange(values: NDArray[Any], axes: str) -> NDArray[Any]:
+    """Order tifffile's axes as (X, Y, Z, channels)."""
+    channels = [index for index, axis in enumerate(axes) if axis in "CS"]
+    slices = [index for index, axis in enumerate(axes) if axis not in "XYCS"]
+    depths = [values.shape[index] for index in slices if values.shape[index] > 1]
+    if len(depths) > 1:
+        raise unreadable("a TIFF file holds a series of stacks; save each stack as a file")
+    values = values.transpose(axes.index("X"), axes.index("Y"), *slices, *channels)
+    return values.reshape(*values.shape[:2], max(depths, default=1), -1)
+
+
+def _spacing(tiff: Any, path: Path) -> list[float]:
+    if file := spacing_file(path):
+        try:
+            z, y, x = map(float, json.loads(file.read_bytes())["spacing"])
+        except (ValueError, KeyError, TypeError) as error:
+            raise unreadable('the JSON file beside a TIFF stack must be {"spacing": [z, y, x]}') from error
+        return [x, y, z]
+    if tiff.is_ome:
+        pixels = tifffile.xml2dict(tiff.ome_metadata)["OME"]["Image"]["Pixels"]
+        if "PhysicalSizeX" in pixels:
+            keys = [f"PhysicalSize{axis}" for axis in "XYZ"]
+            return [float(pixels.get(key, 1)) * millimetres(pixels.get(f"{key}Unit", "um")) for key in keys]
+    if imagej := tiff.imagej_metadata:
+        across, down = tiff.pages.first.resolution
+        sizes = {"unit": 1 / across, "yunit": 1 / down, "zunit": imagej.get("spacing", 1)}
+        return [size * millimetres(imagej.get(key, imagej.get("unit", ""))) for key, size in sizes.items()]
+    return [1.0, 1.0, 1.0]
