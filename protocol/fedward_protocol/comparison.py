@@ -43,12 +43,15 @@ def compare_sites(statistics: Mapping[str, Statistics]) -> list[Difference]:
     for site, each in sites.items():
         for label in each.labels:
             by_name[label_name(label.name)][site] = label
+    is_brats = all(each.format.startswith("brats") for each in sites.values())
+    if is_brats:  # The releases differ in their values and in the cavity, which is no part of the tumour.
+        by_name.pop("cavity", None)
     labels = list(by_name.values())
     return [
         *_grids(sites),
         *_channels(sites),
         *_label_names(sites, labels),
-        *_label_values(labels),
+        *_label_values([] if is_brats else labels),
         *_label_use(labels),
         *_overlap(sites),
     ]
@@ -77,13 +80,13 @@ def _by_site(values: Mapping[str, str]) -> str:
 def _grids(sites: _Sites) -> Iterator[Difference]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
-        remedy = "train separate jobs, or export the volumes as slices"
+        remedy = "Train separate jobs, or export the volumes as slices."
         yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
         return
     axes = zip(*(each.spacing for each in sites.values()), strict=True)
     if any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
-        remedy = "set training.spacing to resample all scans to one spacing; model.auto does that for you"
+        remedy = "Set training.spacing to resample all scans to one spacing; model.auto does that for you."
         yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), f"the spacing is {_by_site(spacings)}", remedy)
 
 
@@ -95,7 +98,7 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
     lacking = tuple(site for site in sites if any(site not in found for found in channels.values()))
     if lacking:
         names = {site: " + ".join(sorted(channel.name for channel in each.channels)) for site, each in sites.items()}
-        remedy = "give equal channels one name in dataset.json, or set data.modalities to those that all sites have"
+        remedy = "Give equal channels one name in dataset.json, or set data.modalities to those that all sites have."
         yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
         yield from _intensities(name, found)
@@ -108,14 +111,14 @@ def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[
         return
     if others := tuple(site for site in sites if site not in calibrated):
         message = f"channel {name} holds Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
-        remedy = "convert these scans again, with RescaleSlope and RescaleIntercept and without a window"
+        remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
     darkest = min(calibrated.values(), key=lambda channel: channel.mean)
     brightest = max(calibrated.values(), key=lambda channel: channel.mean)
     if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
         means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
         message = f"the mean of channel {name} within the labels is {_by_site(means)}"
-        remedy = "check that the sites label the same tissue in the same contrast phase: fedward data check --html"
+        remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
         yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
 
 
@@ -131,8 +134,8 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
     for names, lacking in missing.items():
         message = f"labels of other sites are not declared at {listed(lacking)}: {listed(names)}"
         remedy = (
-            'use the same names in every dataset.json, and list labels that a site has not drawn under "undrawn"; '
-            "or set data.regions to the labels that all sites have"
+            'Use the same names in every dataset.json, and list labels that a site has not drawn under "undrawn"; '
+            "or set data.regions to the labels that all sites have."
         )
         yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
 
@@ -146,8 +149,8 @@ def _label_values(labels: _Labels) -> Iterator[Difference]:
     if differing[1:]:
         message += f". The values of {listed(map(_name, differing[1:]))} differ too"
     remedy = (
-        "labels are matched by name, so check that each dataset.json fits its label maps; "
-        "data.labelValues sets the values in predictions"
+        "Labels are matched by name, so check that each dataset.json fits its label maps; "
+        "data.labelValues sets the values in predictions."
     )
     sites = sorted({site for label in differing for site in label})
     yield Difference(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
@@ -164,7 +167,7 @@ def _label_use(labels: _Labels) -> Iterator[Difference]:
     for site, names in sorted(unused.items()):
         message = f"labels that other sites have drawn occur in no case at {site}: {listed(names)}"
         remedy = (
-            'if its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them'
+            'If its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them.'
         )
         yield Difference(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
 
@@ -172,5 +175,5 @@ def _label_use(labels: _Labels) -> Iterator[Difference]:
 def _overlap(sites: _Sites) -> Iterator[Difference]:
     kinds = {site: "can overlap" if each.overlapping else "exclude each other" for site, each in sites.items()}
     if len(set(kinds.values())) > 1:
-        remedy = "check that the sites agree on whether an organ includes the labels inside it, such as its tumour"
+        remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
         yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)

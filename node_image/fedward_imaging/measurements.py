@@ -1,0 +1,193 @@
+"""Reduce a scan to the few numbers that statistics and warnings need. They stay at the site."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import ndimage
+
+from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
+
+_SAMPLE = 200_000
+"""Voxels of a channel from which its distribution is estimated."""
+
+
+class Scale(Enum):
+    """What the values of a channel are, if it is a CT."""
+
+    HOUNSFIELD = auto()
+    """With air near -1000 and soft tissue near 0."""
+    PLAUSIBLE = auto()
+    """Hounsfield units without air, as in a crop."""
+    RAISED = auto()
+    LOWERED = auto()
+    UNSIGNED = auto()
+    NARROW = auto()
+    WIDE = auto()
+    CONSTANT = auto()
+
+    @property
+    def fits_ct(self) -> bool:
+        return self in (Scale.HOUNSFIELD, Scale.PLAUSIBLE)
+
+
+@dataclass(frozen=True, slots=True)
+class Distribution:
+    """The intensities of some voxels; the quantiles stand for equal shares of them."""
+
+    mean: float
+    variance: float
+    quantiles: NDArray[np.float32]
+
+
+@dataclass(frozen=True, slots=True)
+class Channel:
+    """One channel of a scan, as a whole and within the labels, if there are any."""
+
+    scale: Scale
+    whole: Distribution
+    labelled: Distribution | None
+
+
+@dataclass(frozen=True, slots=True)
+class Measurement:
+    """One scan. Lengths are in millimetres, with two axes for a 2D image.
+
+    Attributes:
+        extent: of the box around the non-zero voxels.
+        nonzero_fraction: share of the scan in that box.
+        overlapping: whether a voxel has several labels.
+        voxels: of each label (labels).
+        centres: mean position of each label (labels, 3).
+        spreads: standard deviation of its position (labels, 3).
+    """
+
+    spacing: tuple[float, ...]
+    extent: tuple[float, ...]
+    nonzero_fraction: float
+    channels: tuple[Channel, ...]
+    overlapping: bool
+    voxels: NDArray[np.float32]
+    centres: NDArray[np.float32]
+    spreads: NDArray[np.float32]
+
+
+def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles: int) -> Measurement:
+    """Measure a scan.
+
+    Args:
+        scan: with the channels to measure.
+        labels: names of the labels to locate.
+        targets: those within which intensities are measured.
+        quantiles: how many to keep of each distribution.
+    """
+    dimensions = 2 if scan.labels.shape[2] == 1 else 3
+    spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
+    foreground = mask_of(scan, targets)
+    box = _nonzero_box(scan.image)
+    moments = _moments(scan, labels)
+    divisor = np.maximum(moments[:, 0], 1)
+    centres = moments[:, 1] / divisor
+    variances = np.maximum(moments[:, 2] / divisor - centres**2, 0)
+    return Measurement(
+        spacing=tuple(spacing[:dimensions].tolist()),
+        extent=tuple((box * spacing)[:dimensions].tolist()),
+        nonzero_fraction=float(box.prod() / scan.labels.size),
+        channels=tuple(_channel(values, foreground, quantiles) for values in scan.image),
+        overlapping=bool(moments[:, 0, 0].sum() > np.count_nonzero(mask_of(scan, labels))),
+        voxels=moments[:, 0, 0].astype(np.float32),
+        centres=(centres * spacing).astype(np.float32),
+        spreads=(np.sqrt(variances) * spacing).astype(np.float32),
+    )
+
+
+def mask_of(scan: Scan, labels: Iterable[str]) -> NDArray[np.bool_]:
+    """Return the voxels that have any of these labels."""
+    is_wanted = np.zeros(MOST_LABELS, bool)
+    is_wanted[[value for name in labels for value in scan.legend.get(name, ())]] = True
+    return is_wanted[scan.labels]
+
+
+def _profiles(mask: NDArray[np.bool_]) -> list[NDArray[np.int64]]:
+    """Count the voxels of each slice, along each axis."""
+    plane = mask.sum(axis=2)
+    return [plane.sum(axis=1), plane.sum(axis=0), mask.sum(axis=(0, 1))]
+
+
+def _nonzero_box(image: NDArray[np.float32]) -> NDArray[np.int64]:
+    filled = [np.flatnonzero(profile) for profile in _profiles(np.asarray(image.any(axis=0)))]
+    return np.array([slices[-1] - slices[0] + 1 if slices.size else 1 for slices in filled])
+
+
+def _moments(scan: Scan, labels: Sequence[str]) -> NDArray[np.float64]:
+    """Sum the voxel indices of each label to the powers 0, 1 and 2: (labels, powers, axes)."""
+    by_value = {}
+    for value, box in enumerate(ndimage.find_objects(scan.labels), 1):
+        if box is not None:
+            profiles = _profiles(scan.labels[box] == value)
+            powers = [np.vander(np.arange(edge.start, edge.stop, dtype=float), 3, increasing=True) for edge in box]
+            by_value[value] = np.column_stack([each @ power for each, power in zip(profiles, powers, strict=True)])
+    moments = np.zeros((len(labels), 3, 3))
+    for index, name in enumerate(labels):
+        for value in sorted(by_value.keys() & scan.legend.get(name, ())):
+            moments[index] += by_value[value]
+    return moments
+
+
+def _channel(values: NDArray[np.float32], foreground: NDArray[np.bool_], quantiles: int) -> Channel:
+    whole = _sample(values)
+    labelled = _sample(values[foreground])
+    return Channel(
+        scale=scale_of(values),
+        whole=_distribution(whole, quantiles),
+        labelled=_distribution(labelled, quantiles) if labelled.size else None,
+    )
+
+
+def _sample(values: NDArray[np.float32]) -> NDArray[np.float32]:
+    """Return some of the values, sorted. They are drawn at random, since a stride could follow a row of the grid."""
+    if values.size > _SAMPLE:
+        chosen = np.random.default_rng(0).integers(values.size, size=_SAMPLE)
+        values = values[np.unravel_index(chosen, values.shape)]
+    return np.sort(values, axis=None)
+
+
+def _distribution(ordered: NDArray[np.float32], quantiles: int) -> Distribution:
+    ranks = (np.arange(quantiles) + 0.5) * ordered.size / quantiles
+    exact = ordered.astype(np.float64)
+    return Distribution(float(exact.mean()), float(exact.var()), ordered[ranks.astype(int)])
+
+
+def scale_of(values: NDArray[np.float32]) -> Scale:
+    """Classify one channel by where air and soft tissue lie. A lost or repeated intercept moves both by 1024."""
+    if values.min() == values.max():
+        return Scale.CONSTANT
+    ordered = _sample(values)
+    lowest = float(ordered[0])
+    if float(ordered[-1]) - lowest < 50:
+        return Scale.NARROW
+    # Scanners fill the corners outside their field of view with one value, such as -2000 or -3024.
+    measured = ordered[ordered > lowest]
+
+    def share(low: float, high: float) -> float:
+        return float(np.mean((measured >= low) & (measured <= high)))
+
+    air = share(-1150, -850)
+    tissue = share(-200, 300)
+    if share(-3100, 3100) < 0.75:
+        return Scale.WIDE
+    has_raised_tissue = share(850, 1200) > max(0.05, share(300, np.inf) / 2)
+    if has_raised_tissue and share(-1150, -100) < 0.02:
+        return Scale.RAISED
+    if lowest >= 0:
+        return Scale.UNSIGNED
+    has_lowered_air = share(-2100, -1900) > 0.02 or -2100 < lowest < -1900
+    if has_lowered_air and tissue < air / 50:
+        return Scale.LOWERED
+    # Air is a peak of its own, unlike the tail of a subtraction or phase image.
+    has_air = np.mean((ordered >= -1150) & (ordered <= -850)) > max(0.02, 2 * share(-600, -300))
+    return Scale.HOUNSFIELD if has_air and tissue > 0.05 else Scale.PLAUSIBLE

@@ -1,0 +1,143 @@
+"""Warn of data that can be read, but is probably not what it is declared to be."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from fedward_imaging.datasets.cases import Notice, notice_about
+from fedward_imaging.datasets.layouts import Folder, is_ct
+from fedward_imaging.measurements import Scale
+from fedward_imaging.statistics import MeasuredCase, lies_before, percentile
+from fedward_protocol.comparison import SPACING_RATIO, listed, per_axis
+from fedward_protocol.notices import NoticeCode
+
+_NOT_HOUNSFIELD = {
+    Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",
+    Scale.LOWERED: "tissue lies near -1000 instead of 0, as if the intercept of -1024 was applied twice",
+    Scale.UNSIGNED: "no value is negative, as without the intercept, after a window, or in another modality",
+    Scale.NARROW: "the values span less than 50, as after normalisation",
+    Scale.WIDE: "many values lie beyond ±3100",
+}
+_SMALLEST_VOLUME = 2.0
+_LARGEST_VOLUME = 3000.0
+"""Millimetres along the longest edge. A body measured in metres or micrometres lies outside these limits."""
+
+_Cases = Sequence[MeasuredCase]
+
+
+def of_common_dimensions(cases: _Cases) -> tuple[list[MeasuredCase], list[Notice]]:
+    """Return the 2D or the 3D cases, whichever are more, and a warning about the others."""
+    flat = [case for case in cases if len(case.measurement.spacing) == 2]
+    volumes = [case for case in cases if len(case.measurement.spacing) == 3]
+    fewer, more = sorted([flat, volumes], key=len)
+    message = f"the data set mixes 2D images ({len(flat)}) and 3D volumes ({len(volumes)})"
+    remedy = "A job trains on one kind; move the other to a data set of its own."
+    return more, list(_about(fewer, NoticeCode.DIMENSIONS_MIXED, message, remedy))
+
+
+def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases) -> list[Notice]:
+    """Check intensities, labels and spacing of cases that are all 2D or all 3D; `targets` are the labels to learn."""
+    if not cases:
+        return []
+    notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
+    notices += _labels(folder, targets, cases)
+    notices += _spacing(cases)
+    if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
+        notices += _size(cases)
+        notices += _sides(list(folder.label_values), cases)
+    return notices
+
+
+def _about(cases: _Cases, code: NoticeCode, message: str, remedy: str) -> tuple[Notice, ...]:
+    return notice_about([case.name for case in cases], code, message, remedy)
+
+
+def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
+    scales = {scale: [case for case in cases if case.measurement.channels[index].scale is scale] for scale in Scale}
+    message = f"channel {name} has the same value in every voxel"
+    remedy = "Export it again, or leave the channel out of data.modalities."
+    yield from _about(scales[Scale.CONSTANT], NoticeCode.CHANNEL_CONSTANT, message, remedy)
+    if is_ct(name):
+        remedy = (
+            "If it is a CT, convert it again with RescaleSlope and RescaleIntercept and without a window; "
+            "otherwise rename the channel, so that it is not clipped like one."
+        )
+        for scale, evidence in _NOT_HOUNSFIELD.items():
+            message = f"channel {name} is named as a CT, but does not look like Hounsfield units: {evidence}"
+            yield from _about(scales[scale], NoticeCode.NOT_HOUNSFIELD, message, remedy)
+    else:
+        message = (
+            f"channel {name} looks like Hounsfield units, but is not named as a CT; it is scaled scan by scan "
+            "like MRI, so padding and field of view change its contrast"
+        )
+        remedy = (
+            "Name the channel CT, or set training.normalization to a window; if only some scans are CT, check them."
+        )
+        yield from _about(scales[Scale.HOUNSFIELD], NoticeCode.CT_NOT_DECLARED, message, remedy)
+
+
+def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[Notice]:
+    expected = set(targets) - set(folder.undrawn)
+    absent = [
+        name
+        for index, name in enumerate(folder.label_values)
+        if name in expected and not any(case.measurement.voxels[index] for case in cases)
+    ]
+    if absent:
+        message = f"declared labels occur in no case: {listed(absent)}"
+        remedy = 'If the scans show them, list them under "undrawn" in dataset.json, or the model learns to miss them.'
+        yield Notice(NoticeCode.LABEL_NEVER_DRAWN, len(cases), message, remedy, ())
+    empty = [case for case in cases if not case.measurement.voxels.any()]
+    remedy = "Keep the cases that show nothing to segment; remove those that nobody has labelled yet."
+    yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map holds only background", remedy)
+
+
+def _spacing(cases: _Cases) -> Iterator[Notice]:
+    spacings = [case.measurement.spacing for case in cases]
+    ratios = np.divide(spacings, np.percentile(spacings, 50, axis=0, method="lower"))
+    # Rounded, because headers store single precision.
+    factors = np.maximum(ratios, 1 / ratios).max(axis=1).round(3)
+    unusual = [case for case, factor in zip(cases, factors, strict=True) if factor > SPACING_RATIO]
+    message = (
+        f"the spacing varies by more than a factor of {SPACING_RATIO}; "
+        f"its median is {per_axis(percentile(spacings, 50))} mm"
+    )
+    remedy = "Set training.spacing to resample all scans to one spacing; model.auto does that for you."
+    yield from _about(unusual, NoticeCode.SPACING_MIXED, message, remedy)
+
+
+def _size(cases: _Cases) -> Iterator[Notice]:
+    odd = [case for case in cases if not _SMALLEST_VOLUME <= max(case.measurement.extent) <= _LARGEST_VOLUME]
+    message = f"by its header, the scan is smaller than {_SMALLEST_VOLUME:g} mm or larger than {_LARGEST_VOLUME:g} mm"
+    remedy = "Unless this is microscopy, correct the spacing or its unit in the header."
+    yield from _about(odd, NoticeCode.SPACING_IMPLAUSIBLE, message, remedy)
+
+
+def _sides(labels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
+    pairs = _right_and_left(labels)
+    swapped = []
+    for case in cases:
+        present = [pair for pair in pairs if case.measurement.voxels[pair].all()]
+        # The first axis runs towards the patient's right.
+        wrong = sum(bool(lies_before(case.measurement, pair)[0, 1, 0]) for pair in present)
+        if 2 * wrong > len(present):
+            swapped.append(case)
+    message = "by the header, labels named left lie on the patient's right, and the reverse"
+    remedy = "Look at the scans with fedward data check --html; correct the header's orientation or the labels."
+    yield from _about(swapped, NoticeCode.SIDES_SWAPPED, message, remedy)
+
+
+def _right_and_left(labels: Sequence[str]) -> list[list[int]]:
+    """Return the indices of labels whose names differ only in the side, such as Kidney_R and Kidney_L."""
+    opposite = {"right": "left", "r": "l", "rt": "lt"}
+    spaced = [re.sub(r"(?<=[a-z])(?=[A-Z])", " ", name) for name in labels]
+    indices = {tuple(re.split(r"[\W_]+", name.lower())): index for index, name in enumerate(spaced)}
+    pairs = []
+    for words, index in indices.items():
+        mirrored = tuple(opposite.get(word, word) for word in words)
+        if mirrored != words and mirrored in indices:
+            pairs.append([index, indices[mirrored]])
+    return pairs

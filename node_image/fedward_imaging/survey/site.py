@@ -1,0 +1,178 @@
+"""Survey one site: check every case as training does, and measure the usable ones."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from pydantic import ValidationError
+
+from fedward_imaging.datasets.brats import RELEASES
+from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
+from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
+from fedward_imaging.datasets.notices import Notice, notices_of
+from fedward_imaging.measurements import Measurement, measure
+from fedward_imaging.statistics import MeasuredCase, summarise
+from fedward_imaging.survey.plausibility import implausible, of_common_dimensions
+from fedward_protocol.inspection import Inspection, Problem
+from fedward_protocol.labels import label_name
+from fedward_protocol.notices import NoticeCode
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.statistics import Statistics
+
+_QUANTILES = 200_000
+"""Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""
+_FEWEST_QUANTILES = 200
+_MOST_QUANTILES = 2000
+
+_REMEDIES: dict[str, str] = {
+    Problem.LABEL_MISSING: "Add the label map, or move the case out of the data set.",
+    Problem.LABEL_CONVENTION: "Declare every value in dataset.json, or correct the label map.",
+    Problem.MODALITY_MISSING: "Add the image, or leave the channel out of data.modalities.",
+    Problem.AFFINE_MISMATCH: "Export the images and the label map on one grid.",
+    Problem.FOLDER_UNREADABLE: "Check permissions and links; cases in these folders are left out.",
+}
+_OTHER_REMEDY = "Copy or export the case again, or move it out of the data set."
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """What a data set holds. `sides`, and the `cases` of notices and problems, must not leave the site.
+
+    Attributes:
+        inspection: counts of cases.
+        statistics: of the cases for training and validation; None if they are too few.
+        notices: warnings.
+        problems: why cases cannot be used.
+        sides: the cases that a job uses, each with "training" or "validation".
+    """
+
+    inspection: Inspection
+    statistics: Statistics | None
+    notices: list[Notice]
+    problems: list[Notice]
+    sides: list[tuple[Case, str]] = field(default_factory=list)
+
+
+def survey(
+    root: Path,
+    data: Data | None = None,
+    *,
+    layout: str = "auto",
+    seed: int = 0,
+    threads: int = 1,
+    min_cases: int = 1,
+    progress: Callable[[int], None] | None = None,
+) -> Survey:
+    """Read every case once. Memory holds one scan for each thread, and a few kilobytes for each case.
+
+    Args:
+        root: the data set's folder.
+        data: a job's section. Unless it sets `modalities`, all channels are read.
+        layout: as `data.format`, which takes precedence unless it is auto.
+        seed: of the split.
+        threads: number of cases read at a time; the result does not depend on it.
+        min_cases: no value in the statistics is taken over fewer patients.
+        progress: called with the number of all cases after each one that was measured.
+
+    Raises:
+        RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the data set.
+    """
+    data = data or Data(dataset="surveyed")
+    layout = layout if data.format == "auto" else data.format
+    if layout == "files":
+        files, unopened = walk(root)
+        problems = problems_of([], unopened)
+        return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
+    folder = find_cases(root, layout)
+    channels = _channels(folder, data)
+    targets = _targets(folder, data)
+    quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
+
+    def keep(_: Case, scan: Scan) -> Measurement:
+        measurement = measure(scan, list(folder.label_values), targets, quantiles)
+        if progress:
+            progress(len(folder.cases))
+        return measurement
+
+    divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
+    checked = check(folder, channels, keep, threads)
+    sides = split_cases(folder, checked, data, seed)
+    patients = case_patients(folder, data, checked)
+    used = [
+        MeasuredCase(each.case.name, patient, each.kept)
+        for each, patient, side in zip(checked, patients, sides, strict=True)
+        if side and each.kept is not None
+    ]
+    cases, mixed = of_common_dimensions(used)
+    notices = [*notices_of(folder, checked, data), *mixed, *implausible(folder, channels, targets, cases)]
+    try:
+        statistics = summarise(folder, channels, cases, min_cases)
+    except ValidationError as error:
+        statistics = None
+        notices.append(_beyond_limits(error, len(cases)))
+    problems = problems_of(checked, folder.unopened)
+    distinct = [each for each in checked if each.copy_of is None]
+    inspection = Inspection(
+        cases=len(distinct),
+        labelled=sum(each.values is not None for each in distinct),
+        complete=sum(each.is_usable for each in checked),
+        problems=_counts(problems),
+    )
+    placed = [(case, side) for case, side in zip(folder.cases, sides, strict=True) if side]
+    return Survey(inspection, statistics, notices, problems, placed)
+
+
+def _channels(folder: Folder, data: Data) -> tuple[str, ...]:
+    if "modalities" not in data.model_fields_set:
+        return folder.channels
+    wanted = wanted_channels(data)
+    # Colour pictures can also be read as grey.
+    offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images)])
+    if absent := [channel for channel in wanted if channel not in offered]:
+        detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(folder.channels)}"
+        raise RefusedError(Reason.MODALITY_MISSING, detail)
+    return tuple(channel for channel in offered if channel in wanted)
+
+
+def _targets(folder: Folder, data: Data) -> list[str]:
+    """Return the labels that are to be learnt."""
+    regions = data.regions or (BRATS_REGIONS if folder.labels in RELEASES.values() else {})
+    wanted = {label_name(name) for names in regions.values() for name in names}
+    return [name for name in folder.label_values if not wanted or label_name(name) in wanted]
+
+
+def _beyond_limits(error: ValidationError, cases: int) -> Notice:
+    first = error.errors()[0]
+    message = f"the data set exceeds the limits of a job: {error.title}.{first['loc'][0]}: {first['msg']}"
+    remedy = "Shorten the names of channels and labels, or declare fewer of them."
+    return Notice(NoticeCode.STATISTICS_UNAVAILABLE, cases, message, remedy, ())
+
+
+def problems_of(checked: Sequence[Checked[Any]], unopened: int) -> list[Notice]:
+    """Group the unusable cases by what is wrong with them."""
+    groups = defaultdict(list)
+    for each in checked:
+        if each.problem is not None:
+            groups[each.problem.reason.value, each.problem.detail].append(each.case.name)
+    problems = []
+    for (code, detail), names in sorted(groups.items()):
+        # The reader puts its advice after a semicolon.
+        message, _, advice = detail.partition("; ")
+        problems.append(Notice(code, len(names), message, advice or _REMEDIES.get(code, _OTHER_REMEDY), tuple(names)))
+    if unopened:
+        code = Problem.FOLDER_UNREADABLE
+        problems.append(Notice(code, unopened, "folders cannot be opened", _REMEDIES[code], ()))
+    return problems
+
+
+def _counts(problems: Sequence[Notice]) -> dict[Problem, int]:
+    counts: Counter[Problem] = Counter()
+    for each in problems:
+        counts[Problem(each.code)] += each.count
+    return dict(sorted(counts.items()))
