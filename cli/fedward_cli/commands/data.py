@@ -1,0 +1,123 @@
+"""The commands `fedward data check` and `fedward data split`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedward_cli.errors import FAILED, InputError
+
+data = typer.Typer(no_args_is_help=True, help="Check data sets, and split one into simulated hospitals.")
+
+Layout = Annotated[str, typer.Option("--format", help="Layout of the folder, as in data.format.")]
+PatientPattern = Annotated[
+    str | None,
+    typer.Option(metavar="REGEX", help="Its first group is the patient in a case's name, as in data.patientPattern."),
+]
+Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases in memory at a time.")]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the group `data`."""
+    app.add_typer(data, name="data")
+
+
+@data.command()
+def check(
+    folders: Annotated[list[Path], typer.Argument(metavar="DIR...", help="Data sets; several are also compared.")],
+    as_json: Annotated[bool, typer.Option("--json", help="Print everything as JSON.")] = False,
+    html: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Write a page of slices with label outlines. It contains patient data."),
+    ] = None,
+    html_cases: Annotated[int, typer.Option(min=1, help="Cases of each data set on that page.")] = 12,
+    strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 on warnings too.")] = False,
+    layout: Layout = "auto",
+    patient_pattern: PatientPattern = None,
+    threads: Threads = 2,
+) -> None:
+    """Show what a data set holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
+    from fedward_cli.data.check import check_folders
+    from fedward_cli.data.options import data_section
+    from fedward_cli.data.page import write_page
+    from fedward_cli.data.text import check_text
+
+    if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
+        raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
+    with _progress() as progress:
+        report = check_folders(folders, data_section(layout, patient_pattern), threads, progress)
+    typer.echo(report.json() if as_json else check_text(report))
+    if html:
+        write_page(html, report, html_cases)
+        typer.echo(f"wrote {html}; it contains patient data", err=True)
+    if report.problems or (strict and report.warnings):
+        raise typer.Exit(FAILED)
+
+
+@data.command()
+def split(
+    source: Annotated[Path, typer.Argument(help="The data set. It is only read.")],
+    out: Annotated[Path, typer.Argument(help="A new or empty folder; it gets one folder for each site.")],
+    sites: Annotated[
+        int | None, typer.Option(min=1, help="Number of sites: north, south, east, west, site-5, ... Default: 4.")
+    ] = None,
+    shares: Annotated[
+        str | None, typer.Option(metavar="8,4,2,1", help="Relative numbers of patients. Default: equal.")
+    ] = None,
+    test: Annotated[float, typer.Option(metavar="SHARE", help="Share of all patients to hold out in OUT/test.")] = 0.0,
+    seed: Annotated[int, typer.Option(help="Another seed gives another split.")] = 0,
+    layout: Layout = "auto",
+    patient_pattern: PatientPattern = None,
+    threads: Threads = 2,
+) -> None:
+    """Copy a data set into simulated hospitals, with all cases of a patient at one site."""
+    from fedward_cli.data.split import split_dataset
+    from fedward_cli.data.text import split_text
+
+    try:
+        weights = None if shares is None else [float(share) for share in shares.split(",")]
+    except ValueError:
+        raise InputError(f"--shares {shares}: give one number for each site, such as 8,4,2,1") from None
+    with _progress() as progress:
+        result = split_dataset(
+            source,
+            out,
+            sites=sites,
+            shares=weights,
+            test=test,
+            seed=seed,
+            patient_pattern=patient_pattern,
+            layout=layout,
+            threads=threads,
+            progress=progress,
+        )
+    typer.echo(split_text(result))
+
+
+@contextmanager
+def _progress() -> Iterator[Callable[[str, int], None]]:
+    """Yield a function that advances the bar with a title and a total by one step."""
+    from threading import Lock
+
+    from rich.console import Console
+    from rich.markup import escape
+    from rich.progress import Progress, TaskID
+
+    from fedward_cli.data.text import visible
+
+    console = Console(stderr=True)
+    tasks: dict[str, TaskID] = {}
+    lock = Lock()
+    with Progress(console=console, transient=True, disable=not console.is_terminal) as bars:
+
+        def advance(title: str, total: int) -> None:
+            with lock:
+                if title not in tasks:
+                    tasks[title] = bars.add_task(escape(visible(title)), total=total)
+                bars.advance(tasks[title])
+
+        yield advance

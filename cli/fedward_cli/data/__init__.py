@@ -1,0 +1,1 @@
+"""Check and split data sets on this machine."""

@@ -1,0 +1,70 @@
+"""Survey folders and compare them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.data.options import Progress, no_progress
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.notices import Notice
+from fedward_imaging.survey import Survey, survey
+from fedward_protocol.comparison import Difference, compare_sites
+from fedward_protocol.inspection import Inspection
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The result of `fedward data check`."""
+
+    data: Data
+    surveys: dict[Path, Survey]
+    differences: list[Difference]
+
+    @property
+    def problems(self) -> int:
+        return sum(len(each.problems) for each in self.surveys.values())
+
+    @property
+    def warnings(self) -> int:
+        return len(self.differences) + sum(len(each.notices) for each in self.surveys.values())
+
+    def json(self) -> str:
+        datasets = [_document(folder, each) for folder, each in self.surveys.items()]
+        return json.dumps({"datasets": datasets, "differences": list(map(asdict, self.differences))}, indent=2)
+
+
+def check_folders(folders: Sequence[Path], data: Data, threads: int = 1, progress: Progress = no_progress) -> Report:
+    """Survey each folder; one that is refused as a whole has that as its problem.
+
+    Raises:
+        InputError: a folder does not exist.
+    """
+    if missing := [folder for folder in folders if not folder.is_dir()]:
+        raise InputError(*(f"{folder}: there is no such folder" for folder in missing))
+    surveys = {}
+    for folder in dict.fromkeys(folders):
+        try:
+            surveys[folder] = survey(folder, data, threads=threads, progress=partial(progress, f"reading {folder}"))
+        except RefusedError as refused:
+            message, _, advice = refused.detail.partition("; ")
+            remedy = advice or "correct this and check again; no case can be used until then"
+            surveys[folder] = Survey(Inspection(), None, [], [Notice(refused.reason, 0, message, remedy, ())])
+    statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
+    return Report(data, surveys, compare_sites(statistics))
+
+
+def _document(folder: Path, found: Survey) -> dict[str, Any]:
+    return {
+        "folder": str(folder),
+        "inspection": found.inspection.model_dump(mode="json", exclude_none=True),
+        "statistics": found.statistics.model_dump(mode="json", by_alias=True) if found.statistics else None,
+        "problems": list(map(asdict, found.problems)),
+        "warnings": list(map(asdict, found.notices)),
+    }

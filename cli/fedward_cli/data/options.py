@@ -1,0 +1,33 @@
+"""What `data check` and `data split` both take."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+
+from pydantic import ValidationError
+
+from fedward_cli.errors import InputError
+from fedward_protocol.plan import Data
+
+Progress = Callable[[str, int], None]
+"""Called after each step of a task, from any thread, with its title and its number of steps."""
+
+
+def no_progress(_title: str, _total: int) -> None:
+    """Show nothing."""
+
+
+def data_section(layout: str, patient_pattern: str | None) -> Data:
+    """Return the options as a job's `data`, or raise InputError."""
+    if layout == "files":
+        raise InputError("--format files: only its training program can read such a data set; choose another format")
+    try:
+        re.compile(patient_pattern or "")
+        return Data.model_validate({"dataset": "local", "format": layout, "patientPattern": patient_pattern})
+    except re.error as error:
+        raise InputError(f"--patient-pattern is no regular expression: {error}") from None
+    except ValidationError as error:
+        first = error.errors()[0]
+        option = "--format" if first["loc"][0] == "format" else "--patient-pattern"
+        raise InputError(f"{option}: {first['msg']}") from None

@@ -1,0 +1,186 @@
+"""Split a data set by patient into simulated hospitals and a test set."""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import tempfile
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from fedward_cli.data.options import Progress, data_section, no_progress
+from fedward_cli.data.subset import read_source, write_subset
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
+from fedward_imaging.datasets.dataset import case_patients, check, find_cases, split_cases
+from fedward_imaging.datasets.notices import notices_of
+from fedward_imaging.datasets.split_files import follow_split_json
+from fedward_imaging.survey.site import problems_of
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+TEST = "test"
+_SITES = ("north", "south", "east", "west")
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A written data set: its folder, the names of its cases, and the number of its patients."""
+
+    folder: Path
+    cases: tuple[str, ...]
+    patients: int
+
+
+@dataclass(frozen=True, slots=True)
+class SplitResult:
+    """What `split_dataset` wrote.
+
+    Attributes:
+        parts: the sites by name, then "test" if there is one.
+        left_out: why cases of the source cannot be used.
+        notices: warnings about the source.
+    """
+
+    parts: dict[str, Part]
+    left_out: list[Notice]
+    notices: list[Notice]
+
+
+def split_dataset(
+    source: Path,
+    out: Path,
+    *,
+    sites: int | None = None,
+    shares: Sequence[float] | None = None,
+    test: float = 0.0,
+    seed: int = 0,
+    patient_pattern: str | None = None,
+    layout: str = "auto",
+    threads: int = 1,
+    progress: Progress = no_progress,
+) -> SplitResult:
+    """Copy the cases that a job would use into one data set for each site. After an error, none is left behind.
+
+    Args:
+        source: the data set, which is only read.
+        out: a new or empty folder.
+        sites: their number; by default that of the shares, or four.
+        shares: relative numbers of patients; each site gets at least one.
+        test: share of all patients for `out/test`. Which ones does not depend on sites and shares.
+        seed: the same one gives the same split on every machine.
+        patient_pattern: as `data.patientPattern`.
+        layout: as `data.format`.
+        threads: number of cases read at a time.
+        progress: reports reading and copying.
+
+    Raises:
+        InputError: an argument or the data set cannot be used.
+    """
+    data = data_section(layout, patient_pattern)
+    if sites is None:
+        sites = len(shares or _SITES)
+    _check_numbers(sites, shares, test)
+    _check_folders(source, out)
+    try:
+        folder = find_cases(source, layout)
+        # Only the voxels show damaged cases, and copies that would put one patient at two sites.
+        checked = check(folder, folder.channels, lambda *_: progress("reading", len(folder.cases)), threads)
+        cases = _used_cases(source, folder, checked, data)
+        original = read_source(source, folder, layout)
+    except RefusedError as refused:
+        raise InputError(f"{source}: {refused.detail}") from None
+    groups = _distribute(cases, sites, shares, test, seed)
+    # A map that only repeats the names of cases would hide the warning about visits of one patient.
+    knows_patients = bool(patient_pattern) or any(case.patient for case in folder.cases)
+    out.mkdir(parents=True, exist_ok=True)
+    parts = {}
+    with tempfile.TemporaryDirectory(prefix=".incomplete-", dir=out) as staging:
+        for name, group in groups.items():
+            written = group if knows_patients else [replace(case, patient=None) for case in group]
+            names = write_subset(original, written, Path(staging, name), partial(progress, "copying", len(cases)))
+            parts[name] = Part(out / name, names, len({case.patient for case in group}))
+        for name in parts:
+            Path(staging, name).rename(out / name)
+    return SplitResult(parts, problems_of(checked, folder.unopened), notices_of(folder, checked, data))
+
+
+def _check_numbers(sites: int, shares: Sequence[float] | None, test: float) -> None:
+    if sites < 1:
+        raise InputError("--sites must be at least 1")
+    if shares is not None and len(shares) != sites:
+        raise InputError(f"--shares has {len(shares)} numbers for {sites} sites; give one for each site")
+    if shares is not None and not (min(shares) > 0 and math.isfinite(sum(shares))):
+        raise InputError("--shares must be numbers above 0, such as 8,4,2,1")
+    if not 0 <= test < 1:
+        raise InputError("--test must be at least 0 and below 1, such as 0.2 for 20 % of the patients")
+
+
+def _check_folders(source: Path, out: Path) -> None:
+    if not source.is_dir():
+        raise InputError(f"{source}: there is no such folder")
+    if out.resolve().is_relative_to(source.resolve()):
+        raise InputError(f"{out}: lies inside the data set, which is never changed; choose another folder")
+    if out.exists() and (not out.is_dir() or any(out.iterdir())):
+        raise InputError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
+
+
+def _used_cases(source: Path, folder: Folder, checked: Sequence[Checked[None]], data: Data) -> list[Case]:
+    """Return the cases that a job would use, with their patient, and their side if the data set declares it."""
+    declared = follow_split_json(source, folder.cases)
+    patients = case_patients(folder, data, checked)
+    sides = split_cases(folder, checked, data, seed=0)
+    cases = [
+        replace(case, patient=patient, side=None if case.side is None else side)
+        for case, patient, side in zip(declared, patients, sides, strict=True)
+        if side
+    ]
+    if not cases:
+        raise InputError(f"{source}: no case can be used; `fedward data check` shows why")
+    return cases
+
+
+def _distribute(
+    cases: Sequence[Case], sites: int, shares: Sequence[float] | None, test: float, seed: int
+) -> dict[str, list[Case]]:
+    """Distribute the patients declared for validation apart from the others, so that each site gets both."""
+    held_out = {case.patient for case in cases if case.side == VALIDATION}
+    validation = _shuffled(held_out, seed)
+    training = _shuffled({case.patient for case in cases} - held_out, seed)
+    test_count = max(1, round(test * (len(training) + len(validation)))) if test else 0
+    tested = validation[: int(test * len(validation))]
+    tested += training[: test_count - len(tested)]
+    places = dict.fromkeys(tested, TEST)
+    training = [patient for patient in training if patient not in places]
+    validation = [patient for patient in validation if patient not in places]
+    if len(training) < sites:
+        raise InputError(
+            f"{sites} sites need a patient each to train on, and there are {len(training)}; "
+            "lower --sites or --test, or check --patient-pattern"
+        )
+    names = [*_SITES[:sites], *(f"site-{number}" for number in range(len(_SITES) + 1, sites + 1))]
+    for patients in (training, validation):
+        counts = _apportion(len(patients), shares or [1] * sites)
+        slots = [name for name, count in zip(names, counts, strict=True) for _ in range(count)]
+        places.update(zip(patients, slots, strict=True))
+    groups = {name: [case for case in cases if places[case.patient] == name] for name in names}
+    if test:
+        groups[TEST] = [replace(case, side=None) for case in cases if places[case.patient] == TEST]
+    return groups
+
+
+def _shuffled(patients: Iterable[str | None], seed: int) -> list[str | None]:
+    # The prefix keeps this order independent of the one in which a site holds patients out.
+    return sorted(patients, key=lambda patient: hashlib.sha256(f"sites:{seed}:{patient!a}".encode()).digest())
+
+
+def _apportion(total: int, shares: Sequence[float]) -> list[int]:
+    """Give each share one, then the others one by one to the share that lacks most."""
+    quotas = [share / sum(shares) * total for share in shares]
+    counts = [0] * len(shares)
+    for _ in range(total):
+        neediest = max(range(len(shares)), key=lambda index: (counts[index] == 0, quotas[index] - counts[index]))
+        counts[neediest] += 1
+    return counts

@@ -1,0 +1,168 @@
+"""Copy some cases of a data set into a data set of their own, with the same layout and meaning."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.brats import RELEASES
+from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
+from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.io.reading import companions
+from fedward_protocol.reasons import RefusedError
+
+_CREDITS = re.compile(r"licen[cs]e|readme|citation|copying|notice|credits|authors|acknowledge?ment", re.IGNORECASE)
+_LISTS = ("training", "validation", "val", "valid", "dataset")
+_ABOUT_CASES = (*_LISTS, "test", "testing", "numTraining", "numValidation", "numTest", "validationFold", "patients")
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """A data set to copy from.
+
+    Attributes:
+        folder: its cases.
+        base: the deepest folder that holds dataset.json and all cases; paths below it are kept.
+        document: dataset.json as it was read.
+        meaning: what the dataset.json of every subset holds.
+        credits: files such as LICENSE.
+    """
+
+    folder: Folder
+    base: Path
+    document: dict[str, Any]
+    meaning: dict[str, Any]
+    credits: tuple[Path, ...]
+
+    def relative(self, path: Path) -> Path:
+        return Path(os.path.relpath(path, self.base))
+
+
+def read_source(root: Path, folder: Folder, layout: str) -> Source:
+    """Collect what the subsets of a data set have in common."""
+    files, _ = walk(root)
+    description = find_description(root, [path for path in files if layout not in RELEASES or path.parent == root])
+    used = {path for case in folder.cases for path in _files(case)}
+    base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
+    beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
+    meaning = {key: value for key, value in description.document.items() if key not in _ABOUT_CASES}
+    # What the reader infers from all cases, it could infer differently from a few.
+    if folder.format in RELEASES:
+        for key in ("channel_names", "modality", "labels"):
+            meaning.pop(key, None)
+        if layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
+            meaning["labels"] = _labels(folder)
+    elif folder.format == "masks":
+        meaning["labels"] = _labels(folder)
+        if not description.channels and folder.channels != ("red", "green", "blue"):
+            meaning["channel_names"] = dict(enumerate(folder.channels))
+    credited = tuple(path for path in beside if _CREDITS.match(path.name) and path.is_file())
+    return Source(folder, Path(base), description.document, meaning, credited)
+
+
+def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: Callable[[], None]) -> tuple[str, ...]:
+    """Write cases with their patients and sides into a new folder, and return the names that they have there.
+
+    Raises:
+        InputError: the copy would not be read like the source.
+    """
+    for case in cases:
+        for path in _files(case):
+            copy = target / source.relative(path)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copyfile(path, copy)
+        advance()
+    for path in source.credits:
+        shutil.copyfile(path, target / path.name)
+    document = source.meaning | _lists(source, cases)
+    document.pop("patientPattern", None)  # the map below holds its result
+    _write_json(target / DESCRIPTION, document)
+    names = _read_back(source, cases, target)
+    named = list(zip(names, cases, strict=True))
+    if patients := {name: case.patient for name, case in named if case.patient}:
+        _write_json(target / DESCRIPTION, document | {"patients": patients})
+    validation = [name for name, case in named if case.side == VALIDATION]
+    if validation and VALIDATION not in document:
+        training = [name for name, case in named if case.side != VALIDATION]
+        _write_json(target / SPLIT, {TRAINING: training, VALIDATION: validation})
+    return names
+
+
+def _files(case: Case) -> list[Path]:
+    return [each for path in case.files if os.access(path, os.R_OK) for each in (path, *companions(path))]
+
+
+def _labels(folder: Folder) -> dict[str, int | list[int]]:
+    labels: dict[str, int | list[int]] = {"background": 0}
+    for name, values in folder.labels.items():
+        labels[name] = min(values) if len(values) == 1 else sorted(values)
+    return labels
+
+
+def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
+    """List and count the cases in the form that the source uses."""
+    if source.folder.format not in ("decathlon", "nnunet"):
+        return {}
+    if isinstance(source.document.get("dataset"), dict):
+        files = {case.name: {"images": _images(source, case), "label": _label(source, case)} for case in cases}
+        return {"numTraining": len(cases), "dataset": files}
+    if not any(isinstance(source.document.get(key), list) for key in _LISTS):
+        return {"numTraining": len(cases)}
+    training = [_entry(source, case) for case in cases if case.side != VALIDATION]
+    lists = {"numTraining": len(training), TRAINING: training, "numTest": 0, "test": []}
+    if validation := [_entry(source, case) for case in cases if case.side == VALIDATION]:
+        lists |= {"numValidation": len(validation), VALIDATION: validation}
+    return lists
+
+
+def _entry(source: Source, case: Case) -> dict[str, Any]:
+    images = _images(source, case)
+    if f"/{case.name}_0000." in images[0]:  # listed without the numbers of its channels
+        images = [images[0].replace(f"/{case.name}_0000.", f"/{case.name}.")]
+    return {"image": images[0] if len(images) == 1 else images, "label": _label(source, case)}
+
+
+def _images(source: Source, case: Case) -> list[str]:
+    paths = dict.fromkeys(volume.path for volume in case.images.values())
+    return [f"./{source.relative(path).as_posix()}" for path in paths]
+
+
+def _label(source: Source, case: Case) -> str:
+    path = case.label.path if case.label else next(iter(case.masks.values())).path.parent
+    return f"./{source.relative(path).as_posix()}"
+
+
+def _write_json(path: Path, document: dict[str, Any]) -> None:
+    if document:
+        path.write_text(json.dumps(document, indent=1) + "\n", encoding="utf-8")
+
+
+def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str, ...]:
+    """Check that the copy has the source's cases, channels and labels, and return the cases' names in it."""
+
+    def refusal(cause: str) -> InputError:
+        return InputError(
+            f"{target.name} would not be read like the source ({cause}); "
+            "declare channels, labels and cases in the source's dataset.json, or choose fewer sites"
+        )
+
+    try:
+        copy = find_cases(target)
+        read_case(copy, copy.cases[0], copy.channels)
+    except RefusedError as refused:
+        raise refusal(refused.detail) from None
+    if copy.channels != source.folder.channels or copy.labels != source.folder.labels:
+        raise refusal("its channels or labels differ")
+    names = {frozenset(case.files): case.name for case in copy.cases}
+    wanted = [frozenset(target / source.relative(path) for path in case.files) for case in cases]
+    if names.keys() != set(wanted):
+        raise refusal("its files make other cases")
+    return tuple(names[files] for files in wanted)

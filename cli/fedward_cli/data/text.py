@@ -1,0 +1,135 @@
+"""What `data check` and `data split` print."""
+
+from __future__ import annotations
+
+import shlex
+import textwrap
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from fedward_cli.data.check import Report
+from fedward_cli.data.split import TEST, SplitResult
+from fedward_imaging.datasets.notices import Notice
+from fedward_imaging.survey import Survey
+from fedward_protocol.comparison import listed, per_axis
+from fedward_protocol.statistics import Statistics
+
+_WIDTH = 100
+_INDENT = 12
+_AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
+
+
+def visible(text: str) -> str:
+    """Escape control characters, line breaks and undecodable bytes, so that a name can still be recognised."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+
+
+def check_text(report: Report) -> str:
+    """Describe each data set, their differences, and the totals."""
+    blocks = [survey_text(str(folder), found) for folder, found in report.surveys.items()]
+    if sum(found.statistics is not None for found in report.surveys.values()) > 1:
+        blocks.append(differences_text(report))
+    blocks.append(f"{_counted(report.problems, 'problem')}, {_counted(report.warnings, 'warning')}")
+    return "\n\n".join(blocks)
+
+
+def survey_text(title: str, found: Survey) -> str:
+    """Describe one data set."""
+    lines = [visible(title)]
+    if found.inspection.cases:
+        sides = Counter(side for _, side in found.sides)
+        counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
+        lines.append(_row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation"))
+    if found.statistics:
+        lines += _statistics(found.statistics)
+    lines += _notices("problem", found.problems)
+    lines += _notices("warning", found.notices)
+    return "\n".join(lines)
+
+
+def differences_text(report: Report) -> str:
+    """Describe how the data sets differ."""
+    if not report.differences:
+        return "The data sets agree in dimensions, spacing, channels and labels."
+    lines = ["Between the data sets"]
+    for each in report.differences:
+        lines += ["", _row("warning", f"{each.code}: {each.message}"), _remedy(each.remedy)]
+    return "\n".join(lines)
+
+
+def split_text(result: SplitResult) -> str:
+    """List the written data sets, and the command that trains on them."""
+    lines = [
+        visible(f"{part.folder}: {_counted(len(part.cases), 'case')} of {_counted(part.patients, 'patient')}")
+        for part in result.parts.values()
+    ]
+    lines += _notices("left out", result.left_out)
+    lines += _notices("warning", result.notices)
+    sites = [f"--site {shlex.quote(f'{name}={part.folder}')}" for name, part in result.parts.items() if name != TEST]
+    command = " \\\n    ".join(["  fedward run", *map(visible, sites)])
+    return "\n".join([*lines, "", "Next:", command])
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def _row(title: str, text: str) -> str:
+    return textwrap.fill(
+        visible(text),
+        _WIDTH,
+        initial_indent=f"  {title}".ljust(_INDENT),
+        subsequent_indent=" " * _INDENT,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+
+
+def _remedy(text: str) -> str:
+    return _row("remedy", text if text.endswith(".") else f"{text[:1].upper()}{text[1:]}.")
+
+
+def _statistics(statistics: Statistics) -> Iterator[str]:
+    dimensions = len(statistics.spacing)
+    # PNG and JPEG store no spacing.
+    unit = "px" if statistics.spacing == (1, 1) else "mm"
+    spacing = f"{per_axis(statistics.spacing)} {unit}"
+    if statistics.fine_spacing != statistics.coarse_spacing:
+        spacing += f", mostly from {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"
+    yield _row("patients", str(statistics.patients))
+    yield _row("format", f"{statistics.format}, {dimensions}D")
+    yield _row("spacing", spacing)
+    yield _row("size", f"{per_axis(statistics.extent)} {unit}")
+    for channel in statistics.channels:
+        span = f"{channel.lower:.10g} to {channel.upper:.10g}{' HU' if channel.hounsfield else ''}"
+        moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
+        yield _row("channel", f"{channel.name}: {span} within the labels, {moments}")
+    kind = "overlapping" if statistics.overlapping else "exclusive"
+    yield _row("labels", f"{len(statistics.labels)} {kind}, as value, name (cases):")
+    yield from _labels(statistics)
+    if statistics.sided_axes:
+        axes = ", ".join(_AXES[dimensions][axis] for axis in statistics.sided_axes)
+        yield _row("sides", f"labels keep their order {axes}")
+
+
+def _labels(statistics: Statistics) -> Iterator[str]:
+    """List the labels in as many columns as fit."""
+    digits = max((len(str(label.value)) for label in statistics.labels), default=0)
+    cells = [
+        visible(f"{label.value:{digits}} {label.name} ({label.cases if label.drawn else 'undrawn'})")
+        for label in statistics.labels
+    ]
+    width = max(map(len, cells), default=0) + 2
+    columns = max(1, (_WIDTH - _INDENT) // width)
+    rows = max(min(len(cells), 8), -(-len(cells) // columns))
+    for row in range(rows):
+        yield " " * _INDENT + "".join(cell.ljust(width) for cell in cells[row::rows]).rstrip()
+
+
+def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
+    for notice in notices:
+        yield ""
+        yield _row(title, f"{notice.code}: {notice.message}")
+        if notice.cases:
+            yield _row("in", f"{_counted(len(notice.cases), 'case')}: {listed(notice.cases, 3)}")
+        yield _remedy(notice.remedy)
