@@ -183,7 +183,9 @@ def scale_of(values: NDArray[np.float32]) -> Scale:
     has_raised_tissue = share(850, 1200) > max(0.05, share(300, np.inf) / 2)
     if has_raised_tissue and share(-1150, -100) < 0.02:
         return Scale.RAISED
-    if lowest >= 0:
+    # Interpolation leaves a few negative values in MRI. A CT without fat and air is mostly soft tissue.
+    lacks_fat_and_air = np.mean(ordered < -30) < 0.01
+    if lowest >= 0 or (lacks_fat_and_air and share(200, np.inf) > 0.25):
         return Scale.UNSIGNED
     has_lowered_air = share(-2100, -1900) > 0.02 or -2100 < lowest < -1900
     if has_lowered_air and tissue < air / 50:

@@ -48,6 +48,13 @@ def summarise(
     if _patients(cases) < min_cases:
         return None
     spacings = [case.measurement.spacing for case in cases]
+    labels = [_label(folder, name, index, cases, min_cases) for index, name in enumerate(folder.label_values)]
+    declares_overlap = share_values(folder.labels)
+    # Separate masks could overlap, but often do not.
+    masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
+    if masks_overlap:  # The largest comes first, so that an organ does not cover its tumour.
+        totals = np.sum([case.measurement.voxels for case in cases], axis=0)
+        labels = [labels[index] for index in np.argsort(-totals, kind="stable")]
     return Statistics(
         format=folder.format,
         cases=len(cases),
@@ -58,9 +65,8 @@ def summarise(
         extent=percentile([case.measurement.extent for case in cases], 50),
         nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
         channels=tuple(_channel(name, index, cases, min_cases) for index, name in enumerate(channels)),
-        labels=tuple(_label(folder, name, index, cases, min_cases) for index, name in enumerate(folder.label_values)),
-        # Separate masks could overlap, but often do not.
-        overlapping=share_values(folder.labels) or any(case.measurement.overlapping for case in cases),
+        labels=tuple(labels),
+        overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),
     )
 

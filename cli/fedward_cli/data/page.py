@@ -47,7 +47,8 @@ def _chosen(found: Survey, most: int) -> list[str]:
     """Take cases in turn from each warning and from an even selection of all."""
     names = [case.name for case, _ in found.sides]
     spread = names[:: max(1, len(names) // most)]
-    turns = chain.from_iterable(zip_longest(*(notice.cases for notice in found.notices), spread))
+    rarest_first = sorted((notice.cases for notice in found.notices), key=len)
+    turns = chain.from_iterable(zip_longest(*rarest_first, spread))
     usable = set(names)
     return [name for name in dict.fromkeys(turns) if name in usable][:most]
 

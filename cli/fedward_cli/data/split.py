@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import math
+import re
 import tempfile
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
@@ -14,7 +15,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
-from fedward_imaging.datasets.dataset import case_patients, check, find_cases, split_cases
+from fedward_imaging.datasets.dataset import case_patients, check, find_cases, normal_name, split_cases
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.split_files import follow_split_json
 from fedward_imaging.survey.site import problems_of
@@ -86,6 +87,8 @@ def split_dataset(
     _check_folders(source, out)
     try:
         folder = find_cases(source, layout)
+        if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
+            raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
         checked = check(folder, folder.channels, lambda *_: progress("reading", len(folder.cases)), threads)
         cases = _used_cases(source, folder, checked, data)

@@ -16,6 +16,7 @@ from fedward_protocol.statistics import Statistics
 
 _WIDTH = 100
 _INDENT = 12
+_MOST_OF_A_CODE = 4
 _AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
 
 
@@ -127,9 +128,18 @@ def _labels(statistics: Statistics) -> Iterator[str]:
 
 
 def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
+    # A message with a case's own shape or distance can occur once for each case.
+    seen: Counter[str] = Counter()
     for notice in notices:
+        seen[notice.code] += 1
+        if seen[notice.code] > _MOST_OF_A_CODE:
+            continue
         yield ""
         yield _row(title, f"{notice.code}: {notice.message}")
         if notice.cases:
             yield _row("in", f"{_counted(len(notice.cases), 'case')}: {listed(notice.cases, 3)}")
         yield _remedy(notice.remedy)
+    for code, count in seen.items():
+        if count > _MOST_OF_A_CODE:
+            yield ""
+            yield _row(title, f"{code}: {count - _MOST_OF_A_CODE} more; `fedward data check --json` lists all")

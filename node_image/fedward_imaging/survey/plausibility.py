@@ -17,7 +17,7 @@ from fedward_protocol.notices import NoticeCode
 _NOT_HOUNSFIELD = {
     Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",
     Scale.LOWERED: "tissue lies near -1000 instead of 0, as if the intercept of -1024 was applied twice",
-    Scale.UNSIGNED: "no value is negative, as without the intercept, after a window, or in another modality",
+    Scale.UNSIGNED: "hardly a value is negative, as without the intercept, after a window, or in another modality",
     Scale.NARROW: "the values span less than 50, as after normalisation",
     Scale.WIDE: "many values lie beyond ±3100",
 }
