@@ -3,13 +3,32 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
+from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
 from fedward_protocol.bundle import path_in_bundle
-from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan import LabelValue, Network, Plan
+
+_AS_ONE_SLICE = (
+    "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
+    "{'filename_or_obj': x.meta['filename_or_obj']})"
+)
+_SLICE_AXIS_LAST = (
+    "$lambda x: monai.transforms.Orientation(('ASR', 'RSA', 'RAS')[x.shape[1:].index(1)], labels=None)(x)"
+)
+"""For a sagittal, coronal or axial slice on RAS axes."""
+_TO_RAS: dict[str, Any] = {"_target_": "Orientationd", "keys": "image", "axcodes": "RAS", "labels": None}
+_ORIENT_2D = (
+    {"_target_": "Lambdad", "keys": "image", "func": _AS_ONE_SLICE},
+    {"_target_": "CopyItemsd", "keys": "image", "names": "scan"},
+    _TO_RAS,
+    {"_target_": "Lambdad", "keys": "image", "func": _SLICE_AXIS_LAST},
+)
 
 _LOADER = '''"""Loads the trained network; needs MONAI and safetensors.
 
@@ -39,19 +58,25 @@ if __name__ == "__main__":
 '''
 
 
-def bundle_files(plan: Plan) -> dict[str, str]:
+def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -> dict[str, str]:
     """Return the bundle's files by path; the weights go to models/model.safetensors.
 
     A job that brought its own bundle gets that one back, with a loader beside it.
+
+    Args:
+        plan: the job.
+        label_values: those of the data set, for a plan without `data.labelValues`.
     """
     if plan.model.bundle is not None:
         files = plan.model.bundle.files
         train = next((name for name in files if name.startswith("train.")), "train.json")
         return {str(path_in_bundle(name)): text for name, text in files.items()} | {"load.py": _loader(train)}
     network = plan.model.network or Network()
+    values = plan.data.label_values or label_values
     return {
+        DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
         "configs/metadata.json": _json(_metadata(plan, network)),
-        "configs/inference.json": _json(_inference(plan, network)),
+        "configs/inference.json": _json(_inference(plan, network, values)),
         "load.py": _loader("inference.json"),
     }
 
@@ -61,13 +86,15 @@ def _loader(config: str) -> str:
 
 
 def _metadata(plan: Plan, network: Network) -> dict[str, Any]:
-    channels, regions = plan.data.modalities, region_names(plan.data)
+    channels = plan.data.modalities
+    outputs = output_names(plan)
     return {
         "version": "1.0.0",
         "changelog": {"1.0.0": f"trained by {plan.job.name}, {plan.rounds.count} rounds at {len(plan.sites)} sites"},
         "monai_version": _monai_version(),
-        "task": f"segmentation of {', '.join(regions)}",
+        "task": f"segmentation of {', '.join(region_names(plan.data))}",
         "description": f"{network.name} trained with federated learning; no scan left its hospital",
+        "fedward": DESCRIPTION,
         "data_type": "nifti",
         "network_data_format": {
             "inputs": {
@@ -86,42 +113,46 @@ def _metadata(plan: Plan, network: Network) -> dict[str, Any]:
                 "pred": {
                     "type": "image",
                     "format": "segmentation",
-                    "num_channels": len(regions),
+                    "num_channels": len(outputs),
                     "spatial_shape": list(plan.training.patch),
                     "dtype": "float32",
                     "is_patch_data": True,
-                    "channel_def": {str(index): name for index, name in enumerate(regions)},
+                    "channel_def": {str(index): name for index, name in enumerate(outputs)},
                 }
             },
         },
     }
 
 
-def _inference(plan: Plan, network: Network) -> dict[str, Any]:
+def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
     """Describe prediction as the trainer does it, and the way back to the scan's own grid.
 
     `cases` are images with all channels, or lists of one file for each channel.
     """
-    channels, regions = len(plan.data.modalities), len(region_names(plan.data))
-    implied: dict[str, Any] = {"spatial_dims": 3, "in_channels": channels, "out_channels": regions}
-    if network.name == "UNETR":
-        implied["img_size"] = list(plan.training.patch)
+    crop, *scaling = ({"_target_": name, **options} for name, options in preprocessing(plan))
+    is_2d = len(plan.training.patch) == 2
+    cropping = [crop] if is_2d else [_TO_RAS, crop]
+    inferer = {"_target_": "SliceInferer", "spatial_dim": 2} if is_2d else {"_target_": "SlidingWindowInferer"}
     return {
         "bundle_root": ".",
         "output_dir": "$@bundle_root + '/eval'",
         "cases": [],
         "device": "$torch.device('cuda' if torch.cuda.is_available() else 'cpu')",
         "imports": ["$import torch", "$from safetensors.torch import load_file"],
-        "network_def": {"_target_": f"monai.networks.nets.{network.name}", **implied, **network.args},
+        "network_def": {"_target_": f"monai.networks.nets.{network.name}", **network_arguments(plan)},
         "network": "$@network_def.to(@device)",
         "trained": "$load_file(@bundle_root + '/models/model.safetensors')",
         "weights": "$@network.load_state_dict(@network.state_dict() | @trained)",
+        "cropping": {"_target_": "Compose", "transforms": [step | {"keys": ["image", "cropped"]} for step in cropping]},
         "preprocessing": {
             "_target_": "Compose",
             "transforms": [
                 {"_target_": "LoadImaged", "keys": "image", "ensure_channel_first": True},
-                {"_target_": "Orientationd", "keys": "image", "axcodes": "RAS", "labels": None},
-                *({"_target_": name, **options} for name, options in preprocessing(plan)),
+                *(_ORIENT_2D if is_2d else ()),
+                # The copy keeps the grid before resampling, and the record of how to undo the cropping.
+                {"_target_": "CopyItemsd", "keys": "image", "names": "cropped"},
+                "@cropping",
+                *scaling,
             ],
         },
         "dataset": {
@@ -131,27 +162,13 @@ def _inference(plan: Plan, network: Network) -> dict[str, Any]:
         },
         "dataloader": {"_target_": "DataLoader", "dataset": "@dataset", "batch_size": 1},
         "inferer": {
-            "_target_": "SlidingWindowInferer",
+            **inferer,
             "roi_size": list(plan.training.patch),
             "sw_batch_size": 1,
             "overlap": OVERLAP,
             "mode": "gaussian",
         },
-        "postprocessing": {
-            "_target_": "Compose",
-            "transforms": [
-                {"_target_": "Activationsd", "keys": "pred", "sigmoid": True},
-                {
-                    "_target_": "Invertd",
-                    "keys": "pred",
-                    "orig_keys": "image",
-                    "transform": "@preprocessing",
-                    "nearest_interp": False,
-                },
-                {"_target_": "AsDiscreted", "keys": "pred", "threshold": 0.5},
-                {"_target_": "SaveImaged", "keys": "pred", "output_dir": "@output_dir"},
-            ],
-        },
+        "postprocessing": {"_target_": "Compose", "transforms": _postprocessing(plan, label_values)},
         "evaluator": {
             "_target_": "SupervisedEvaluator",
             "device": "@device",
@@ -162,6 +179,26 @@ def _inference(plan: Plan, network: Network) -> dict[str, Any]:
         },
         "run": ["$@weights", "$@evaluator.run()"],
     }
+
+
+def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> list[dict[str, Any]]:
+    """Write a label map for softmax, and for sigmoid a mask for each region, because those may overlap."""
+    steps: list[dict[str, Any]] = [
+        {"_target_": "Activationsd", "softmax" if is_softmax(plan) else "sigmoid": True},
+        {"_target_": "ResampleToMatchd", "key_dst": "cropped", "mode": "bilinear", "padding_mode": "border"},
+        {"_target_": "AsDiscreted", **({"argmax": True} if is_softmax(plan) else {"threshold": 0.5})},
+    ]
+    if is_softmax(plan) and label_values:
+        values = {each.region: each.value for each in label_values}
+        targets = [0, *(values.get(region, 0) for region in region_names(plan.data))]
+        steps.append({"_target_": "MapLabelValued", "orig_labels": list(range(len(targets))), "target_labels": targets})
+    # Not all of the preprocessing: MONAI 1.6.2 would also invert the normalisation, on the prediction.
+    steps.append({"_target_": "Invertd", "orig_keys": "cropped", "transform": "@cropping"})
+    saving = {"_target_": "SaveImaged", "output_dir": "@output_dir", "resample": False}
+    if len(plan.training.patch) == 2:
+        saving["squeeze_end_dims"] = False  # MONAI 1.6.1 fails to write a squeezed slice
+        steps.append({"_target_": "ResampleToMatchd", "key_dst": "scan", "mode": "nearest"})
+    return [step | {"keys": "pred"} for step in (*steps, saving)]
 
 
 def _monai_version() -> str:

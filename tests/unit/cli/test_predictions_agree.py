@@ -1,0 +1,112 @@
+"""The score of training, `fedward predict` and the bundle under plain MONAI describe the same segmentation."""
+
+import json
+
+import nibabel
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.cli import trained_models as models
+from tests.unit.node.trainer import program_agent as agent
+
+pytestmark = pytest.mark.torch
+
+TRAINING = {"localSteps": 60, "optimizer": {"lr": 0.03}, "loss": "DiceCE", "mirror": []}
+
+
+def train(plan, data, folder):
+    """Return the delivered run, and the trainer's metrics of its model."""
+    tasks = [{"evaluates": False}, {"trains": False}]
+    *_, evaluated = agent.run(plan, data, agent.create_model(plan, folder), folder / "s", tasks)
+    return models.deliver(folder / "run", plan, folder / "s/1.safetensors"), evaluated["metrics"]
+
+
+def plain_monai(bundle, files):
+    from monai.bundle import run
+
+    config = bundle / "configs/inference.json"
+    assert "fedward" not in config.read_text()
+    run(config_file=str(config), logging_file=False, bundle_root=str(bundle), cases=[list(map(str, files))])
+    (written,) = (bundle / "eval").rglob("*.nii.gz")
+    return written
+
+
+def assert_scores(metrics, masks, truth):
+    for each in models.VALUES:
+        score = models.dice(masks[each["region"]], truth == each["value"])
+        assert score > 0.5, "it has learnt this organ under this name"
+        assert metrics[f"dice_{each['region']}"] == [pytest.approx(score, abs=1e-3), 1]
+
+
+def masks_of(labels):
+    return {each["region"]: labels == each["value"] for each in models.VALUES}
+
+
+@pytest.mark.parametrize(
+    ("activation", "channels", "spacing"),
+    [("softmax", ("T2",), [1.8, 1.3, 1.6]), ("sigmoid", ("CT", "PET"), [1.8, 1.3, 1.6]), ("softmax", ("CT",), None)],
+)
+def test_volumes(activation, channels, spacing, tmp_path):
+    data = models.organ_dataset(tmp_path / "data", channels)
+    plan = models.organ_plan(channels, models.VALUES, activation=activation, spacing=spacing, **TRAINING)
+    run, metrics = train(plan, data, tmp_path)
+    bundle = (run / "bundle").rename(tmp_path / "alone")
+    scan = sorted(data.glob("imagesTr/b_*"))
+
+    written = plain_monai(bundle, scan)
+    expected = models.voxels(written)
+    masks = masks_of(expected)
+    if activation == "sigmoid":
+        outputs = json.loads((bundle / "configs/metadata.json").read_text())["network_data_format"]["outputs"]
+        masks = {name: expected[..., int(index)] == 1 for index, name in outputs["pred"]["channel_def"].items()}
+        expected = np.select([masks["kidney"], masks["Liver_lobe"], masks["spleen"]], [2, 300, 7])
+    assert_scores(metrics, masks, models.voxels(data / "labelsTr/b.nii.gz"))
+    assert nibabel.load(written).affine == pytest.approx(models.AFFINE, abs=1e-4)
+
+    for model in (run, bundle):
+        out = tmp_path / f"from-{model.name}"
+        assert models.predict(model, *scan, "--out", out) == 0
+        assert (models.voxels(out / "b.nii.gz") != expected).sum() <= 1, "rounding may decide a tie"
+        assert nibabel.load(out / "b.nii.gz").affine == pytest.approx(models.AFFINE, abs=1e-4)
+        millilitres = {name: mask.sum() * abs(np.linalg.det(models.AFFINE)) / 1000 for name, mask in masks.items()}
+        found = {row["region"]: float(row["volume_ml"]) for row in models.table(out)}
+        assert found == pytest.approx(millilitres, abs=0.004)
+
+
+@pytest.mark.parametrize(("channels", "spacing"), [(("red", "green", "blue"), [1.2, 0.8]), (("xray",), None)])
+def test_pictures(channels, spacing, tmp_path):
+    data = tmp_path / "data"
+    for folder in ("imagesTr", "labelsTr"):
+        (data / folder).mkdir(parents=True)
+    for seed, case in enumerate("ab"):
+        image, truth = models.draw(seed, (20, 26))
+        grey = np.where(image == 0, 0, image / 9 + 140).astype(np.uint8)
+        picture = grey if len(channels) == 1 else np.stack([grey, -grey, grey // 2], axis=-1)
+        Image.fromarray(picture).save(data / f"imagesTr/{case}_0000.png")
+        Image.fromarray(truth).save(data / f"labelsTr/{case}.png")
+    plan = models.organ_plan(channels, models.VALUES, activation="softmax", patch=[16, 16], spacing=spacing, **TRAINING)
+    run, metrics = train(plan, models.declare(data, channels), tmp_path)
+    scan = data / "imagesTr/b_0000.png"
+
+    assert models.predict(run, scan, "--out", tmp_path / "out") == 0
+
+    found = np.array(Image.open(tmp_path / "out/b.png"))
+    assert_scores(metrics, masks_of(found), truth)
+    assert np.array_equal(models.voxels(plain_monai(run / "bundle", [scan])).squeeze().T, found)
+    assert {row["volume_ml"] for row in models.table(tmp_path / "out")} == {""}
+
+
+@pytest.mark.parametrize("shape", [(20, 26), (20, 26, 1), (20, 1, 26)])
+def test_single_slices_in_any_plane(shape, tmp_path):
+    plan = models.organ_plan(values=models.VALUES, activation="softmax", patch=[16, 16], spacing=[1.8, 1.3])
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    scan = tmp_path / "slice.nii.gz"
+    models.save(scan, models.draw(0, (20, 26))[0].reshape(shape), models.AFFINE)
+
+    assert models.predict(run, scan, "--out", tmp_path / "out") == 0
+
+    found = models.voxels(tmp_path / "out/slice.nii.gz")
+    assert len(np.unique(found)) > 2
+    written = plain_monai(run / "bundle", [scan])
+    assert np.array_equal(models.voxels(written).reshape(shape), found)
+    assert nibabel.load(written).affine == pytest.approx(models.AFFINE, abs=1e-4)
