@@ -1,0 +1,197 @@
+"""`fedward predict`: where model and label values come from, and what happens to bad input."""
+
+import json
+import shutil
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from tests import releases
+from tests.unit.cli import trained_models as models
+from tests.unit.cli.trained_models import predict, table, voxels
+from tests.unit.node.trainer import brats_folders as folders
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_protocol.plan import Model
+
+pytestmark = pytest.mark.torch
+
+OLD_DELIVERY = """
+import sys
+from pathlib import Path
+from fedward_cli.local.monai_bundle import bundle_files
+from fedward_protocol.plan import Plan
+
+plan = Plan.model_validate_json(sys.stdin.read())
+Path("run/plan.json").write_bytes(plan.canonical())
+Path("bundle/configs/fedward.json").unlink()
+for name, text in bundle_files(plan).items():
+    Path("bundle", name).write_text(text)
+"""
+
+
+@pytest.fixture(autouse=True)
+def _in_a_folder_with_a_scan(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    folders.save(tmp_path / "scans/a.nii.gz", models.draw()[0], models.AFFINE)
+
+
+def untrained(plan, folder):
+    return models.deliver(folder / "model", plan, agent.create_model(plan, folder))
+
+
+@pytest.fixture
+def run(tmp_path):
+    return untrained(models.organ_plan(values=models.VALUES, spacing=[2, 2, 2]), tmp_path)
+
+
+def values(out):
+    found = [(row["region"], int(row["value"])) for row in table(out)]
+    (written,) = out.glob("*.nii.gz")
+    assert set(np.unique(voxels(written))) - {0} == {value for _, value in found}
+    return found
+
+
+def test_models_of_version_0_1_give_the_same_label_map(run, tmp_path):
+    assert predict(run, "scans", "--out=new") == 0
+    plan = models.organ_plan(spacing=[2, 2, 2]).model_dump_json().encode()
+    old = releases.environment("6f818f8")
+    subprocess.run([sys.executable, "-c", OLD_DELIVERY], input=plan, cwd=run, env=old, check=True)
+    assert '"0": "spleen"' in (run / "bundle/configs/metadata.json").read_text(), "it is the last output"
+    data = models.organ_dataset(tmp_path / "data")
+    (run / "run/attempt.json").write_text(json.dumps({"attempt": 1, "data": {"a": "moved", "b": str(data)}}))
+    shutil.copytree(run / "bundle", "alone")
+
+    for model, *options in ([run], [run / "bundle"], ["alone", "--labels-from=data"]):
+        assert predict(model, "scans", "--out=old", "--overwrite", *options) == 0
+        assert np.array_equal(voxels("old/a.nii.gz"), voxels("new/a.nii.gz"))
+
+
+def test_label_values_come_from_the_best_source_and_a_guess_has_a_warning(tmp_path, capsys):
+    run = untrained(models.organ_plan(), tmp_path)
+
+    def chosen(*options):
+        assert predict(run, "scans", "--out=out", "--overwrite", *options) == 0
+        return dict(values(tmp_path / "out")), "--labels-from" in capsys.readouterr().err
+
+    assert chosen() == ({"Liver_lobe": 1, "kidney": 2, "spleen": 3}, True)
+    models.organ_dataset(tmp_path / "north")
+    models.organ_dataset(tmp_path / "south", labels={"spleen": 2, "Liver lobe": 300, "kidney": 7})
+    (run / "run/attempt.json").write_text(json.dumps({"attempt": 1, "data": {"north": "north", "south": "south"}}))
+    assert chosen() == ({"spleen": 7, "Liver_lobe": 300, "kidney": 2}, True)
+    (run / "labels.json").write_text('[{"region": "kidney", "value": 9}]')
+    assert chosen() == ({"kidney": 9}, False)
+    assert chosen("--labels-from=south") == ({"spleen": 2, "Liver_lobe": 300, "kidney": 7}, False)
+    assert chosen("--label=spleen=4") == ({"spleen": 4}, False)
+
+
+@pytest.mark.parametrize(
+    ("layout", "expected"), [("brats2021", [2, 1, 4]), ("brats2023", [2, 1, 3]), ("decathlon", [1, 2, 3])]
+)
+def test_brain_tumours_get_the_values_of_their_release(layout, expected, tmp_path):
+    run = untrained(folders.a_plan(), tmp_path)
+    if layout == "decathlon":
+        folders.decathlon(tmp_path / "data", 1)
+    else:
+        folders.brats(tmp_path / "data", 1, layout)
+    assert predict(run, folders.brats_case(tmp_path / "new", 0), "--out=out", "--labels-from=data") == 0
+    assert values(tmp_path / "out") == list(zip(("wt", "tc", "et"), expected, strict=True))
+
+
+def test_bad_scans_do_not_stop_the_rest_and_equal_names_do_not_collide(run, tmp_path, capsys):
+    image, _ = models.draw()
+    folders.save(tmp_path / "more/a.nii.gz", image[:12], models.AFFINE)
+    folders.save(tmp_path / "scans/flat.nii.gz", image[..., :1])
+    folders.save(tmp_path / "scans/micrometres.nii.gz", image, np.diag([1000, 1000, 1000, 1.0]))
+    (tmp_path / "scans/0-cut.nii.gz").write_bytes((tmp_path / "scans/a.nii.gz").read_bytes()[:900])
+
+    assert predict(run, "scans", "more", "--out=out") == 1
+
+    assert sorted(len(voxels(path)) for path in tmp_path.glob("out/*.nii.gz")) == [12, 20]
+    failed = {row["case"]: row["note"] for row in table(tmp_path / "out") if not row["region"]}
+    assert failed.keys() == {"0-cut", "flat", "micrometres"}
+    assert "2D" in failed["flat"]
+    assert "spacing" in failed["micrometres"]
+    assert capsys.readouterr().err.count("error: ") == 3
+
+
+def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
+    image, _ = models.draw()
+    folders.save(tmp_path / "scans/raw.nii.gz", image + 1024, models.AFFINE)
+    folders.save(tmp_path / "scans/fine.nii.gz", image, np.diag([0.2, 0.2, 0.2, 1]))
+    assert predict(run, "scans", "--out=out") == 0
+    notes = {row["case"]: row["note"] for row in table(tmp_path / "out")}
+    assert notes["a"] == ""
+    assert "Hounsfield" in notes["raw"]
+    assert "trained at 2 × 2 × 2 mm" in notes["fine"]
+    assert notes["raw"] in capsys.readouterr().err
+
+
+def test_results_are_replaced_only_on_request_and_inputs_never(run, tmp_path):
+    scan = tmp_path / "scans/a.nii.gz"
+    before = scan.read_bytes()
+    (tmp_path / "link").symlink_to("scans")
+    assert predict(run, "scans", "--out=link", "--overwrite") == 2
+    assert scan.read_bytes() == before
+    assert predict(run, "scans", "--out=out") == 0
+    scan.write_bytes(before[:900])
+    assert predict(run, "scans", "--out=out") == 2
+    assert (tmp_path / "out/a.nii.gz").exists()
+    assert predict(run, "scans", "--out=out", "--overwrite") == 1
+    assert not (tmp_path / "out/a.nii.gz").exists(), "it would pass for the new result"
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("scans model", "is no model"),
+        ("nothing scans", "no such folder"),
+        ("model scans nothing", "nothing: there is no such"),
+        ("model scans --label=lung=1", "no region lung"),
+        ("model scans --label=spleen=0", "REGION=VALUE"),
+        ("model scans --labels-from=scans", "--labels-from scans"),
+    ],
+)
+def test_bad_arguments_write_nothing(arguments, message, run, tmp_path, capsys):
+    assert predict(*arguments.split(), "--out=out") == 2
+    assert message in capsys.readouterr().err
+    assert not (tmp_path / "out").exists()
+
+
+@pytest.mark.parametrize(
+    ("model", "message"),
+    [({"script": {}}, "a script"), ({"bundle": {"files": {}}}, "of your own"), ({"local": ["*.bias"]}, "model.local")],
+)
+def test_models_that_need_more_than_their_weights_are_refused(model, message, run, capsys):
+    plan = models.organ_plan().model_copy(update={"model": Model.model_validate(model)})
+    (run / "run/plan.json").write_bytes(plan.canonical())
+    assert predict(run, "scans", "--out=out") == 2
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("file", "content", "message"),
+    [
+        ("configs/fedward.json", '{"version": 2}', "newer Fedward"),
+        ("configs/fedward.json", "{", "damaged"),
+        ("configs/fedward.json", None, "lacks configs/fedward.json"),
+        ("models/model.safetensors", "cut off", "model.safetensors"),
+        ("models/model.safetensors", None, "is missing"),
+    ],
+)
+def test_a_damaged_bundle_is_refused(file, content, message, run, tmp_path, capsys):
+    bundle = (run / "bundle").rename(tmp_path / "alone")
+    (bundle / file).unlink()
+    if content:
+        (bundle / file).write_text(content)
+    assert predict(bundle, "scans", "--out=out") == 2
+    assert message in capsys.readouterr().err
+
+
+def test_expressions_in_a_bundle_are_not_evaluated(run, tmp_path):
+    bundle = (run / "bundle").rename(tmp_path / "alone")
+    for file in bundle.glob("configs/*.json"):
+        file.write_text(file.read_text().replace('"num_res_units": 1', '''"num_res_units": "$open('ran', 'w')"'''))
+    assert predict(bundle, "scans", "--out=out") == 2
+    assert not (tmp_path / "ran").exists()
