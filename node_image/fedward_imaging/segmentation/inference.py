@@ -136,7 +136,7 @@ def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan
         for index, (window, common) in enumerate(batch):
             in_window = relative(common, window)
             in_tile = relative(common, tile)
-            logits[:, *in_tile].addcmul_(found[index, :, *in_window].to(device), weight[in_window])
+            logits[:, *in_tile].addcmul_(found[index][:, *in_window].to(device), weight[in_window])
             total[in_tile] += weight[in_window]
         del found  # before the next batch's are allocated
     return logits.div_(total)

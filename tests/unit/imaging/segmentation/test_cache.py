@@ -1,0 +1,19 @@
+import numpy as np
+import pytest
+
+from fedward_imaging.segmentation.cache import LIMIT, Cache
+
+
+@pytest.mark.parametrize("limit", ["", "0", "6000"])
+def test_arrays_come_back_whatever_the_limit_and_no_file_stays(limit, tmp_path, monkeypatch):
+    monkeypatch.setenv(LIMIT, limit)
+    cache = Cache(tmp_path)
+    random = np.random.default_rng(0)
+    cases = [{"label": np.arange(size, dtype=np.uint8), "image": random.random((size, 70)).T} for size in (7, 9, 3)]
+    readers = [cache.keep(case) for case in cases]
+    np.testing.assert_equal([read() for read in readers], cases)
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_what_fits_neither_disk_nor_memory_is_not_kept(tmp_path):
+    assert Cache(tmp_path).keep({"image": np.broadcast_to(np.uint8(0), 2**55)}) is None

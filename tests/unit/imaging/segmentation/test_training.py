@@ -1,0 +1,125 @@
+import numpy as np
+import pytest
+from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_protocol.plan import Augmentation, Training
+from fedward_protocol.reasons import RefusedError
+
+pytestmark = pytest.mark.torch
+
+
+@pytest.mark.parametrize(("shape", "patch"), [((16, 16, 16), [16] * 3), ((16, 16, 1), [16] * 2)])
+def test_softmax_learns_two_organs_in_3d_and_2d(shape, patch, tmp_path):
+    changes = {"rotation": 10, "scaling": 0.1, "gamma": 0.1, "noise": 0.05}
+    plan = a_plan(patch=patch, activation="softmax", localSteps=80, warmupSteps=3, augmentation=changes)
+    data = write_dataset(tmp_path / "data", two_organs(shape))
+    _, first, last = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path, [{}, {"trains": False}])
+    assert first["metrics"]["dice"][0] < 0.4
+    assert min(last["metrics"]["dice_liver"][0], last["metrics"]["dice_spleen"][0]) > 0.85
+
+
+def test_the_softmax_loss_is_monais():
+    import torch
+    from monai.losses import DiceCELoss
+
+    from fedward_imaging.segmentation.losses import compute_loss
+
+    torch.manual_seed(0)
+    logits = torch.randn(2, 3, 4, 4, 4)
+    labels = torch.randint(3, (2, 1, 4, 4, 4))
+    regions = torch.cat([labels == 1, labels == 2], dim=1).byte()
+    wanted = DiceCELoss(include_background=False, to_onehot_y=True, softmax=True, batch=True)(logits, labels)
+    assert compute_loss(logits, regions, Training(activation="softmax", loss="DiceCE")) == pytest.approx(wanted.item())
+
+
+@pytest.mark.parametrize("activation", ["softmax", "sigmoid"])
+@pytest.mark.parametrize("loss", ["DiceCE", "DiceFocal"])
+def test_an_undrawn_label_gets_no_gradient(activation, loss, tmp_path):
+    import torch
+
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.losses import compute_loss
+    from fedward_imaging.segmentation.transforms import Crops
+
+    plan = a_plan(activation=activation, loss=loss)
+    write_dataset(tmp_path, two_organs() % 2, undrawn=["spleen"])
+    crop = Crops(load_cases([tmp_path], plan, 1).training, [16] * 3)[0, 0]
+    logits = torch.zeros(1, 3 if activation == "softmax" else 2, 16, 16, 16, requires_grad=True)
+    compute_loss(logits, crop.regions()[None], plan.training).backward()
+    liver, spleen = logits.grad[0, -2:]
+    assert liver.all()
+    assert not spleen.any()
+
+
+@pytest.mark.filterwarnings("ignore:the metric dice_spleen")
+def test_a_site_without_the_selecting_region_trains_and_does_not_score_it(tmp_path):
+    plan = a_plan(evaluation={"metric": "dice_spleen"}, localSteps=1)
+    data = write_dataset(tmp_path / "data", two_organs() % 2, undrawn=["spleen"])
+    _, result = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path)
+    assert set(result["metrics"]) == {"dice", "hd95", "dice_liver", "hd95_liver"}
+
+
+def test_softmax_with_overlapping_regions_is_refused(tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+
+    plan = a_plan(activation="softmax")
+    data = plan.data.model_copy(update={"regions": {"both": ("liver", "spleen"), "liver": ("liver",)}})
+    with pytest.raises(RefusedError, match=r"both and liver overlap; set training\.activation"):
+        load_cases([write_dataset(tmp_path, two_organs())], plan.model_copy(update={"data": data}), 1)
+
+
+@pytest.mark.parametrize(
+    ("training", "message"),
+    [
+        ({"spacing": [1, 1]}, "spacing has 2 numbers"),
+        ({"patch": [16, 16], "mirror": [2]}, "names axis 2"),
+        ({"normalization": [{"method": "zscore"}] * 2}, "one entry for each"),
+    ],
+)
+def test_settings_that_contradict_each_other_are_refused_at_the_hub(training, message, tmp_path):
+    with pytest.raises(RefusedError, match=message):
+        agent.create_model(a_plan(**training), tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("labels", "training", "axes"),
+    [
+        (["liver", "spleen"], {}, (0, 1, 2)),
+        (["kidney_left", "kidney_right"], {}, (1, 2)),
+        (["Anterior", "Posterior"], {}, (0, 2)),
+        (["lung_left", "lung_right"], {"patch": [16, 16]}, ()),
+        (["kidney_left", "kidney_right"], {"mirror": [0]}, (0,)),
+        (["liver"], {"mirror": []}, ()),
+    ],
+)
+def test_sided_labels_are_not_mirrored_unless_the_job_asks(labels, training, axes):
+    from fedward_imaging.segmentation.transforms import mirrored_axes
+
+    assert mirrored_axes(a_plan(labels, **training)) == axes
+
+
+def test_turned_and_mirrored_crops_keep_image_and_label_together(tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.transforms import Crops
+
+    plan = a_plan(normalization=[{"method": "window", "mean": 100, "std": 100}])
+    cases = load_cases([write_dataset(tmp_path, two_organs((40, 30, 14)))], plan, 1).training
+    changes = Augmentation(probability=1, rotation=30, scaling=0.2, intensity=0)
+    crops = [Crops(cases, [16] * 3, (0, 1), changes, foreground_fraction=1)[0, seed] for seed in range(8)]
+    for crop in crops:
+        liver, spleen = crop.regions().numpy()
+        assert (liver | spleen).any()
+        assert np.abs(crop.image[0].numpy() - liver - 2 * spleen).mean() < 0.1
+    assert len({crop.label.numpy().tobytes() for crop in crops}) == 8
+
+
+def test_more_than_255_labels_stay_apart(tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.transforms import Crops
+
+    names = [f"part{number:03}" for number in range(1, 301)]
+    labels = (np.arange(8**3, dtype=np.int16) % 301).reshape(8, 8, 8)
+    cases = load_cases([write_dataset(tmp_path, labels, names)], a_plan(names, activation="softmax"), 1)
+    regions = Crops(cases.training, [8] * 3, mirror=())[0, 0].regions().numpy()
+    assert np.array_equal(regions, [labels == value for value in range(1, 301)])
