@@ -79,7 +79,7 @@ async def run(options: argparse.Namespace) -> None:
         await resources.enter_async_context(client)
         # With the pod's name, a container that restarts in its pod keeps its Lease.
         identity = os.environ.get("POD_NAME") or str(uuid.uuid4())
-        manager = Manager(client, LeaderElection(client, options.namespace, lease, identity))
+        manager = Manager(client, LeaderElection(client, options.namespace, lease, identity), metrics.watch_restarted)
         metrics.add(manager.samples)
         resources.enter_context(probes.serve(options.metrics, metrics.registry, lambda: None, manager.unhealthy))
         if is_hub:
@@ -102,9 +102,11 @@ def add_hub_controllers(options: argparse.Namespace, manager: Manager, metrics: 
 
     settings = HubSettings(**{field.name: getattr(options, field.name) for field in fields(HubSettings)})
     client = manager.client
-    jobs: Controller[Key] = Controller("FederatedJob", metrics.reconciled)
-    sites: Controller[str] = Controller("FederatedSite", metrics.reconciled, workers=4)
-    requests: Controller[str] = Controller("CertificateSigningRequest", metrics.reconciled, workers=2)
+    jobs: Controller[Key] = Controller("FederatedJob", metrics.reconciled, timed=metrics.timed)
+    sites: Controller[str] = Controller("FederatedSite", metrics.reconciled, timed=metrics.timed, workers=4)
+    requests: Controller[str] = Controller(
+        "CertificateSigningRequest", metrics.reconciled, timed=metrics.timed, workers=2
+    )
     caches = HubCaches(jobs.queue.add, sites.queue.add, requests.queue.add, _now)
 
     def queue_all() -> None:
@@ -157,9 +159,9 @@ async def add_site_controllers(
 
     settings = SiteSettings(**{field.name: getattr(options, field.name) for field in fields(SiteSettings)})
     client, namespace = manager.client, settings.namespace
-    site_jobs: Controller[str] = Controller("SiteJob", metrics.reconciled, workers=1)
-    mirrors: Controller[str] = Controller("Mirror", metrics.reconciled, workers=8)
-    policies: Controller[str] = Controller("SitePolicy", metrics.reconciled, workers=1)
+    site_jobs: Controller[str] = Controller("SiteJob", metrics.reconciled, timed=metrics.timed, workers=1)
+    mirrors: Controller[str] = Controller("Mirror", metrics.reconciled, timed=metrics.timed, workers=8)
+    policies: Controller[str] = Controller("SitePolicy", metrics.reconciled, timed=metrics.timed, workers=1)
     caches = SiteCaches(site_jobs.queue.add, mirrors.queue.add, policies.queue.add)
 
     secrets = SecretStore(client, namespace)
@@ -173,7 +175,12 @@ async def add_site_controllers(
     mirror = Mirror(hub, client, caches, settings)
     selector = {"labelSelector": f"{naming.LABEL_SIDE}=hub"}
     hub_jobs = Informer(
-        hub, kinds.SITE_JOB, caches.hub_jobs, namespace=naming.site_namespace(settings.site), selector=selector
+        hub,
+        kinds.SITE_JOB,
+        caches.hub_jobs,
+        namespace=naming.site_namespace(settings.site),
+        selector=selector,
+        restarted=metrics.watch_restarted,
     )
 
     def offer() -> dict[str, Any]:

@@ -7,7 +7,7 @@ from datetime import datetime
 from importlib.metadata import version
 from typing import TYPE_CHECKING, Any, Literal
 
-from prometheus_client import Counter, Info
+from prometheus_client import Counter, Histogram, Info
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
@@ -50,6 +50,7 @@ _HUB: Gauges = {
     "job_sites_ready": ("Sites that take part or have finished", _JOB),
     "job_score": ("Score of the last evaluated model", (*_JOB, "metric")),
     "job_site_state": ("1 for the current state of a site in a running job", (*_JOB, "site", "state")),
+    "job_site_round": ("The last round of a site in a running job", (*_JOB, "site")),
     "site_connected": ("1 for a connected site", ("site",)),
     "site_last_seen_timestamp_seconds": ("Time of a site's last heartbeat", ("site",)),
     "site_gpus": ("GPUs that a site allocates to one job", ("site",)),
@@ -59,6 +60,7 @@ _HUB: Gauges = {
 _SITE: Gauges = {
     "hub_connected": ("1 while the hub accepts the site's heartbeats", ()),
     "membership_not_after_timestamp_seconds": ("Expiry of the site's certificate", ()),
+    "site_job_state": ("1 for the current state of the site's part in a job", (*_JOB, "state")),
     "policy_ready": ("1 if there is exactly one valid SitePolicy", ()),
     "dataset_cases": ("Cases found by the last inspection of a data set", ("dataset",)),
     "gpus_allowed": ("GPUs that the policy allows for all trainers together", ()),
@@ -82,6 +84,16 @@ class Metrics(Collector):
         self._reconciles = Counter(f"{_PREFIX}reconciles", "Reconciliations", ["kind", "result"], registry=registry)
         text = "Calls to the API server of the hub or the site by HTTP status; 0 is no answer"
         self._api_calls = Counter(f"{_PREFIX}api_calls", text, ["server", "verb", "code"], registry=registry)
+        self._seconds = Histogram(
+            f"{_PREFIX}reconcile_seconds",
+            "Duration of a reconciliation",
+            ["kind"],
+            buckets=(0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 30),
+            registry=registry,
+        )
+        self._restarts = Counter(
+            f"{_PREFIX}watch_restarts", "Watches started again after an error", ["kind", "cause"], registry=registry
+        )
         build = Info(f"{_PREFIX}build", "Version and role", registry=registry)
         build.info({"version": version("fedward"), "role": role})
         registry.register(self)
@@ -91,6 +103,12 @@ class Metrics(Collector):
 
     def reconciled(self, kind: str, result: str) -> None:
         self._reconciles.labels(kind, result).inc()
+
+    def timed(self, kind: str, seconds: float) -> None:
+        self._seconds.labels(kind).observe(seconds)
+
+    def watch_restarted(self, plural: str, cause: str) -> None:
+        self._restarts.labels(plural, cause).inc()
 
     def api_calls(self, server: Literal["hub", "site"]) -> CountCall:
         """Return a function that counts the calls to one API server."""
@@ -127,6 +145,7 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
         nsites += len(sites)
         if nsites <= _MAX_SITES:
             yield from (("job_site_state", (*view.key, site["name"], site["state"]), 1) for site in sites)
+            yield from (("job_site_round", (*view.key, site["name"]), site.get("round", 0)) for site in sites)
     for site in caches.sites.values():
         label = (site.name,)
         heartbeat = caches.heartbeats.get((naming.site_namespace(site.name), naming.HEARTBEAT))
@@ -168,6 +187,9 @@ def site_samples(
     certificate_expires: datetime | None,
 ) -> Iterator[Sample]:
     yield "policy_ready", (), policy is not None
+    for part in caches.site_jobs.values()[-_MAX_JOBS:]:
+        key = part.spec["job"]["namespace"], part.spec["job"]["name"]
+        yield "site_job_state", (*key, part.status.get("state", "Pending")), 1
     for dataset, count in cases.items():
         yield "dataset_cases", (dataset,), count
     yield "gpus_allowed", (), policy.gpus.count * policy.concurrency if policy and policy.gpus else 0

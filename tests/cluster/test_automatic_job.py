@@ -56,6 +56,7 @@ def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(f
     status = federation.get("brain")["status"]
     assert status["progress"] == f"0/{plan['rounds']['count']}"
     assert hub.metric("fedward_operator_job_rounds") == plan["rounds"]["count"]
+    assert hub.metric("fedward_operator_reconcile_seconds_count", kind="FederatedJob") > 0
     assert {"training.patch", "data.regions"} <= {each["field"] for each in status["choices"]}
 
     federation.change_policy(north, datasets=POLICY["datasets"])

@@ -114,3 +114,16 @@ def test_a_site_without_a_namespace_is_named(federation):
     federation.submit("brain", [north, other], rounds={"count": 1, "quorum": 1})
     condition = federation.wait_for("brain", "Running", "False", "SiteNamespaceMissing")
     assert f"fedward-site-{other}" in condition["message"]
+
+
+def test_a_trainer_that_keeps_exhausting_its_node_is_stopped(federation):
+    north = federation.invite("north", POLICY)
+    federation.start_hub()
+    federation.start_site(north)
+    federation.submit("brain", [north], backoffLimit=1)
+    disrupted = {"type": "DisruptionTarget", "status": "True", "reason": "TerminationByKubelet"}
+    for _ in range(2):
+        pod = the_pod(federation.hospital, north, "trainer")
+        set_status(federation.hospital, pod, phase="Failed", reason="Evicted", conditions=[disrupted])
+    federation.wait_for_site(state="Failed", reason="EvictedTooOften")
+    wait_until("no trainer", lambda: not jobs(federation.hospital, north))

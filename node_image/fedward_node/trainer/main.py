@@ -17,11 +17,13 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import get_args
 
+from pydantic import ValidationError
+
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.program import ProgramProcess, Result, Task, create_first_model
 from fedward_protocol import job_token, logs
 from fedward_protocol.files import write_file
-from fedward_protocol.plan import Data, Plan
+from fedward_protocol.plan import Data, Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError, describe
 
@@ -61,7 +63,10 @@ def _run(chosen: argparse.Namespace) -> int:
     if chosen.command == "isolate":
         wait_for_isolation(os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"]))
         return 0
-    plan = Plan.parse(chosen.plan.read_bytes())
+    try:
+        plan = Plan.parse(chosen.plan.read_bytes())
+    except ValidationError as error:
+        raise RefusedError(Reason.VERSION_UNSUPPORTED, explain_unreadable(error)) from None
     match chosen.command:
         case "initialise":
             create_first_model(plan, chosen.out, chosen.weights)
@@ -129,7 +134,9 @@ def _parser() -> argparse.ArgumentParser:
     commands = parser.add_subparsers(dest="command", required=True)
 
     take = commands.add_parser("run", help="take part in a job")
-    take.add_argument("--job-token", type=Path, required=True, help="file that holds the signed job token")
+    take.add_argument(
+        "--job-token", "--work-order", type=Path, required=True, help="file that holds the signed job token"
+    )
     take.add_argument("--data", type=Path, required=True, help="the dataset's folder, read only")
     take.add_argument("--state", type=Path, required=True, help="folder for what is resumed after a crash")
     take.add_argument("--gateway", type=_address, required=True, metavar="HOST:PORT")

@@ -14,7 +14,7 @@ from typing import Any, Literal
 from pydantic import ConfigDict, Field
 
 from fedward_operator.api.common import ExtendedResource, Resource, Sha256
-from fedward_protocol.plan import Encoding, Transport
+from fedward_protocol.plan import Encoding
 
 OPERATOR = "fedward.io/operator"
 """The value of `managedBy` that means this operator."""
@@ -59,14 +59,15 @@ class SiteJobStatusFields(Resource):
     approved_digest: Sha256 | None = Field(None, description="Deprecated, see approval. Digest of what was approved")
 
 
-class TransportSpec(Transport):
-    """How updates are encoded and sent."""
+class TransportSpec(Resource):
+    """How updates are encoded and sent. Unlike the plan's `Transport`, it opens jobs with a removed encoding."""
 
     model_config = ConfigDict(from_attributes=True)
 
-    encoding: Literal[Encoding, "bf16", "int8", "sparse"] = Field(  # type: ignore[assignment]
+    encoding: Literal[Encoding, "bf16", "int8", "sparse"] = Field(
         "fp32", description="How numbers are written in an update; a job with bf16, int8 or sparse does not start"
     )
+    compression: Literal["none", "zstd"] = Field("none", description="How chunks are compressed")
 
 
 @dataclass(frozen=True, slots=True)

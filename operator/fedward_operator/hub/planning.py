@@ -24,6 +24,7 @@ from fedward_protocol.plan import (
     Rounds,
     Script,
     Transport,
+    metric_name,
     secure_quorum,
 )
 from fedward_protocol.statistics import Statistics
@@ -208,7 +209,10 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
     """Return the job's evaluation; the built-in task's metric is `dice` unless the job names another."""
-    if spec.evaluation.metric or spec.model.bundle or spec.model.script:
+    if spec.evaluation.metric:
+        # A program's "val/dice" arrives as val_dice.
+        return spec.evaluation.model_copy(update={"metric": metric_name(spec.evaluation.metric)})
+    if spec.model.bundle or spec.model.script:
         return spec.evaluation
     return spec.evaluation.model_copy(update={"metric": "dice"})
 

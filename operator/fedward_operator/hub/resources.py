@@ -20,6 +20,7 @@ from fedward_operator.pods import TMP, failure_policy, mount, restricted_contain
 from fedward_protocol.pki import aggregator_name
 
 METRICS_PORT = 9090
+SCRAPE_ANNOTATIONS = {"prometheus.io/scrape": "true", "prometheus.io/port": str(METRICS_PORT)}
 
 CALLERS = ("ingress-proxy", "hub-operator")
 """Components that may connect to an aggregator: the ingress proxy and this operator."""
@@ -45,6 +46,12 @@ def service(owner: Owner) -> Manifest:
     return child_manifest(kinds.SERVICE, owner, naming.aggregator(owner.name), spec=spec)
 
 
+def scraper_rules(settings: HubSettings) -> list[Manifest]:
+    """Return the ingress rules that let Prometheus read a pod's metrics."""
+    scrapers = [dict(peer) for peer in settings.scrapers]
+    return [{"from": scrapers, "ports": [{"protocol": "TCP", "port": METRICS_PORT}]}] if scrapers else []
+
+
 def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
     """Let only the ingress proxy and the operator connect to an aggregator, and Prometheus to its metrics."""
     home = {"matchLabels": {"kubernetes.io/metadata.name": settings.namespace}}
@@ -52,10 +59,7 @@ def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
         {"namespaceSelector": home, "podSelector": {"matchLabels": {naming.LABEL_COMPONENT: component}}}
         for component in CALLERS
     ]
-    ingress: list[Manifest] = [{"from": callers, "ports": [{"protocol": "TCP", "port": PORT}]}]
-    if settings.scrapers:
-        scrapers = [dict(peer) for peer in settings.scrapers]
-        ingress.append({"from": scrapers, "ports": [{"protocol": "TCP", "port": METRICS_PORT}]})
+    ingress = [{"from": callers, "ports": [{"protocol": "TCP", "port": PORT}]}, *scraper_rules(settings)]
     spec = {
         "podSelector": {"matchLabels": pod_selector(owner, AGGREGATOR)},
         "policyTypes": ["Ingress", "Egress"],
@@ -103,7 +107,7 @@ def aggregator_job(
             *first_volumes,
         ],
     )
-    pod["metadata"]["annotations"] |= {"prometheus.io/scrape": "true", "prometheus.io/port": str(METRICS_PORT)}
+    pod["metadata"]["annotations"] |= SCRAPE_ANNOTATIONS
     final_codes = {"aggregator": JOB_FAILED, **{each["name"]: MODEL_FAILED for each in first}}
     job = {
         "backoffLimit": spec.backoff_limit,

@@ -49,10 +49,10 @@ class FederatedSiteReconciler:
         availability_changed: Callable[[], None],
         now: Callable[[], datetime],
     ) -> None:
-        """Create a reconciler; `availability_changed` is called when a site connects, disconnects or is revoked."""
+        """Create a reconciler; `availability_changed` follows a change of connection, revocation or statistics."""
         self._client, self._caches, self._authority, self._now = client, caches, authority, now
         self._availability_changed = availability_changed
-        self._available: dict[str, tuple[bool, bool]] = {}
+        self._available: dict[str, tuple[bool, bool, str]] = {}
 
     async def reconcile(self, name: str) -> float | None:
         site, now = self._caches.sites.get(("", name)), self._now()
@@ -62,8 +62,9 @@ class FederatedSiteReconciler:
             return None
         heartbeat = self._caches.heartbeats.get((naming.site_namespace(name), naming.HEARTBEAT))
         is_connected = site.is_connected(heartbeat, now)
-        if self._available.get(name) != (is_connected, site.revoked):
-            self._available[name] = is_connected, site.revoked
+        available = is_connected, site.revoked, heartbeat.statistics if heartbeat else ""
+        if self._available.get(name) != available:
+            self._available[name] = available
             self._availability_changed()
         if site.revoked:
             # Tokens end with their account, so the site loses access at once.

@@ -19,6 +19,7 @@ from fedward_operator.hub.cache import (
     pod_selector,
 )
 from fedward_operator.hub.decide import Decision, Stage, Tracker, is_tracking_settled
+from fedward_operator.hub.resources import METRICS_PORT, SCRAPE_ANNOTATIONS, scraper_rules
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, UnavailableError
 from fedward_operator.pods import TMP, Problem, explain_refusal, mount, restricted_container, restricted_pod
@@ -34,7 +35,7 @@ def network_policy(owner: Owner, settings: HubSettings) -> Manifest:
     spec = {
         "podSelector": {"matchLabels": pod_selector(owner, TRACKER)},
         "policyTypes": ["Ingress", "Egress"],
-        "ingress": [],
+        "ingress": scraper_rules(settings),
         "egress": [dict(rule) for rule in settings.tracking_egress],
     }
     return child_manifest(kinds.NETWORK_POLICY, owner, naming.tracker(owner.name), spec=spec)
@@ -59,9 +60,10 @@ def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings:
     log = restricted_container(
         "log",
         settings.tracker_image,
-        ["/run/job", "--credentials", "/mlflow"],
+        ["/run/job", "--credentials", "/mlflow", "--metrics", f"0.0.0.0:{METRICS_PORT}"],
         mounts=[run, tmp, mount("mlflow", read=True)],
     )
+    log["ports"] = [{"name": "metrics", "containerPort": METRICS_PORT}]
     secret = spec.tracking.mlflow.secret_name
     # These keys and no others: whoever may create jobs need not be allowed to read Secrets.
     keys = [{"key": key, "path": key} for key in (*CREDENTIALS, "ca.crt")]
@@ -78,6 +80,7 @@ def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings:
             *({"name": name, "emptyDir": {}} for name in ("run", "tmp")),
         ],
     )
+    pod["metadata"]["annotations"] |= SCRAPE_ANNOTATIONS
     pod["spec"]["restartPolicy"] = "OnFailure"
     return {**head, "spec": {"activeDeadlineSeconds": _DEADLINE_S, "backoffLimit": 1000, "template": pod}}
 

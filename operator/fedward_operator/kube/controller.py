@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 
 from fedward_operator.kube.client import ApiError, Client, UnavailableError
 from fedward_operator.kube.election import LeaderElection
-from fedward_operator.kube.informer import Cache, Informer
+from fedward_operator.kube.informer import Cache, CountRestart, Informer
 from fedward_operator.kube.kinds import Kind
 from fedward_protocol.backoff import Backoff
 
@@ -101,11 +101,13 @@ class Controller(Generic[K]):
         count: Callable[[str, str], None],
         *,
         workers: int = 16,
+        timed: Callable[[str, float], None] = lambda *_: None,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        """Create a controller; `count` is called with the kind and the result of each reconciliation."""
+        """Create a controller; after a reconciliation `count` gets kind and result, and `timed` kind and seconds."""
         self.kind, self.queue = kind, WorkQueue[K](clock)
         self._count, self._workers = count, workers
+        self._timed = timed
         self._failures: dict[K, int] = {}
 
     def is_busy(self) -> bool:
@@ -120,6 +122,7 @@ class Controller(Generic[K]):
     async def _work(self, reconcile: Callable[[K], Awaitable[float | None]]) -> None:
         while True:
             key = await self.queue.get()
+            started = time.monotonic()
             try:
                 again = await reconcile(key)
             except (ApiError, UnavailableError) as error:
@@ -136,6 +139,7 @@ class Controller(Generic[K]):
                 if again is not None:
                     self.queue.add_after(key, again)
             self._count(self.kind, result)
+            self._timed(self.kind, time.monotonic() - started)
 
     def _backoff(self, key: K, error: ApiError | UnavailableError | None) -> float:
         failures = self._failures[key] = self._failures.get(key, 0) + 1
@@ -160,7 +164,8 @@ class Manager:
         own_informers: those that Kopf feeds, by the plural of their kind.
     """
 
-    def __init__(self, client: Client, election: LeaderElection) -> None:
+    def __init__(self, client: Client, election: LeaderElection, restarted: CountRestart = lambda *_: None) -> None:
+        self._restarted = restarted
         self.client, self.election, self.stopped = client, election, asyncio.Event()
         self.failure: BaseException | None = None
         self.own_informers: dict[str, Informer] = {}
@@ -182,7 +187,15 @@ class Manager:
         """Keep a cache current; controllers start once all caches are filled."""
         # Kopf may miss deletions while the API server is away, so its kinds are listed now and then.
         resync_s = 60.0 if kopf_watches else None
-        informer = Informer(self.client, kind, cache, namespace=namespace, selector=selector, resync_s=resync_s)
+        informer = Informer(
+            self.client,
+            kind,
+            cache,
+            namespace=namespace,
+            selector=selector,
+            resync_s=resync_s,
+            restarted=self._restarted,
+        )
         if kopf_watches:
             self.own_informers[kind.plural] = informer
         self._informers.append(informer)

@@ -20,6 +20,9 @@ Key = tuple[str, str]
 View = TypeVar("View")
 
 
+CountRestart = Callable[[str, str], None]
+"""Counts failed watches by the plural of their kind and by cause."""
+
 _BACKOFF = Backoff(first=0.25, cap=15.0)
 
 
@@ -110,11 +113,13 @@ class Informer:
         namespace: str | None = None,
         selector: Mapping[str, str] | None = None,
         resync_s: float | None = None,
+        restarted: CountRestart = lambda *_: None,
     ) -> None:
         """Create an informer; with `resync_s` it only lists, that often, because Kopf watches."""
         self.kind, self.cache, self.synced = kind, cache, asyncio.Event()
         self._client, self._namespace, self._selector = client, namespace, selector or {}
         self._resync_s, self._failures = resync_s, 0
+        self._restarted = restarted
 
     async def run(self) -> None:
         version: str | None = None
@@ -164,8 +169,15 @@ class Informer:
             self.cache.put(item)
 
     async def _wait(self, error: ApiError | UnavailableError) -> None:
+        self._restarted(self.kind.plural, _cause(error))
         self._failures += 1
         if self._failures == 1 or self._failures % 20 == 0:
             extra = {"kind": self.kind.plural, "error": str(error), "failures": self._failures}
             _log.warning("cannot watch", extra=extra)
         await asyncio.sleep(_BACKOFF.after(self._failures))
+
+
+def _cause(error: ApiError | UnavailableError) -> str:
+    if isinstance(error, ApiError):
+        return "expired" if error.code == 410 else str(error.code)
+    return "unavailable"

@@ -190,6 +190,13 @@ async def test_a_deleted_plan_is_never_replaced_by_another(hub):
         assert (find(hub.api.status["conditions"], "Degraded")["reason"] == "PlanLost") == (not expected)
 
 
+async def test_the_plan_names_a_metric_as_trainers_send_it(hub):
+    for site in SITES:
+        join(hub, site)
+    (plan,) = await settle(hub, spec(evaluation={"metric": "val/dice"}))
+    assert json.loads(plan)["evaluation"]["metric"] == "val_dice"
+
+
 async def test_a_job_of_another_controller_is_left_alone(hub):
     for site in SITES:
         join(hub, site)
