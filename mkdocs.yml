@@ -12,6 +12,7 @@ nav:
       - Training programs: training-programs.md
       - Jobs: researcher.md
       - Predict: predict.md
+      - Check and split data: data-check.md
       - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md
   - Administrators:
