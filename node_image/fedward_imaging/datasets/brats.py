@@ -11,8 +11,9 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume, notice_about
 from fedward_imaging.datasets.files import distinct_images
-from fedward_imaging.datasets.names import channel_name, stem_of
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
+from fedward_protocol.channels import channel_name
 from fedward_protocol.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -96,6 +96,7 @@ class Folder:
         label_values: the labels to segment with their values in a written label map, in painting order.
         overlapping: whether a voxel can have several labels. For masks, only a scan's `legend` shows if one does.
         missing_is_empty: the site declares that a case without a label's mask or segment does not show it.
+        test_cases: those that dataset.json lists for testing; they are never read.
         root: the folder.
         description: its dataset.json, if it has one.
         notices: warnings about its files and declarations.
@@ -110,6 +111,7 @@ class Folder:
     label_values: Mapping[str, int] = field(default_factory=dict)
     overlapping: bool = False
     missing_is_empty: bool = False
+    test_cases: tuple[Case, ...] = ()
     root: Path | None = None
     description: Path | None = None
     notices: tuple[Notice, ...] = ()

@@ -11,11 +11,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Volume
-from fedward_imaging.datasets.names import label_name
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.formats import JPEG, ending_of
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file
+from fedward_protocol.labels import label_name
 from fedward_protocol.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 

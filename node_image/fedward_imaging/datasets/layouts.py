@@ -12,10 +12,12 @@ from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Descriptio
 from fedward_imaging.datasets.files import count_kinds, versions, walk
 from fedward_imaging.datasets.listed import find_listed
 from fedward_imaging.datasets.masks import check_masks, find_masks, has_layers
-from fedward_imaging.datasets.names import channel_name, is_ct, label_name, normal_name, wanted_channels
+from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.patients import with_patients
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.split_files import with_sides
+from fedward_protocol.channels import channel_name
+from fedward_protocol.labels import label_name
 from fedward_protocol.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 

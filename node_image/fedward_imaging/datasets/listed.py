@@ -80,13 +80,15 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
         held_out = {_identity(files, entry) for entry in validation + test}
         training = [entry for entry in training if _identity(files, entry) not in held_out]
     cases, repeated = _distinct_cases(files, _with_sides(description, training, validation), test)
+    test_cases = tuple(_case(files, entry) for entry in test)
     notices = (
         *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
         *_count_notices(document, len(training), len(validation)),
-        *_unused_notices(files, cases, test),
+        *_unused_notices(files, [*cases, *test_cases]),
     )
     layout = "nnunet" if "channel_names" in document else "decathlon"
-    return Folder(layout, tuple(cases), tuple(description.channels.values()), _labels(description), notices=notices)
+    channels = tuple(description.channels.values())
+    return Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
 
 
 def _labels(description: Description) -> Labels:
@@ -246,8 +248,8 @@ def _count_notices(document: dict[str, Any], training: int, validation: int) -> 
     return notices
 
 
-def _unused_notices(files: _Files, cases: list[Case], test: list[dict[str, Any]]) -> tuple[Notice, ...]:
-    used = {path for case in [*cases, *(_case(files, entry) for entry in test)] for path in case.files}
+def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:
+    used = {path for case in cases for path in case.files}
     unused = [
         stem
         for stem, group in files.by_stem.items()

@@ -12,8 +12,10 @@ from fedward_imaging.datasets.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.files import distinct_images, names_by_path
-from fedward_imaging.datasets.names import channel_name, is_ct, label_name, stem_of
+from fedward_imaging.datasets.names import is_ct, stem_of
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
+from fedward_protocol.channels import channel_name
+from fedward_protocol.labels import label_name
 from fedward_protocol.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -40,6 +42,8 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
     channels = tuple(description.channels.values()) or _common_channels(groups)
     names = names_by_path([group.path for group in groups])
     cases = [_case(name, group, channels) for name, group in zip(names, groups, strict=True)]
+    if not any(case.images for case in cases):
+        return None  # many scans beside one folder of masks, whose names are those of cases and not of organs
     notices = notice_about(
         [case.name for case, group in zip(cases, groups, strict=True) if len(group.images) > len(case.images)],
         NoticeCode.FILES_UNUSED,

@@ -1,32 +1,19 @@
-"""One spelling for the names of channels, labels and cases."""
+"""One spelling for the names of channels and cases."""
 
 from __future__ import annotations
 
 import re
 import unicodedata
 from collections.abc import Iterable
-from functools import lru_cache
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
+from fedward_protocol.channels import channel_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
-_CHANNELS = {"t1ce": "t1c", "t1gd": "t1c", "t1": "t1n", "t1w": "t1n", "t2": "t2w", "flair": "t2f"}
-_LABELS = {
-    "peritumoural oedema": "oedema",
-    "non enhancing tumour": "core",
-    "necrosis": "core",
-    "enhancing tumour": "enhancing",
-}
 _CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|hounsfield")
 # These may stand beside "CT" in the name of a channel that holds no Hounsfield units.
 _OTHER_WORD = re.compile(r"pet|suv|spect|mri?|mask|seg|dose|cbf|cbv|mtt|tmax|micro|cone")
-
-
-def channel_name(name: str) -> str:
-    """Return one spelling for a channel's name: T1ce, t1gd and t1c are the same."""
-    name = name.strip().lower()
-    return _CHANNELS.get(name, name)
 
 
 def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
@@ -43,7 +30,7 @@ def is_ct(channel: str) -> bool:
     """Return whether a channel's name stands for Hounsfield units, such as CT, CTA, NCCT, ct_1 or "CT (venous)"."""
     name = unicodedata.normalize("NFKC", channel).lower()
     words = re.findall(r"[^\W\d_]+", name)
-    if any(map(_OTHER_WORD.fullmatch, words)):
+    if name == "ct1" or any(map(_OTHER_WORD.fullmatch, words)):  # cT1 is MRI with contrast
         return False
     letters = "".join(words)
     return "computedtomography" in letters or any(map(_CT_WORD.fullmatch, [letters, *words]))
@@ -63,14 +50,6 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
         )
         raise RefusedError(Reason.MODALITY_MISSING, detail)
     return channels
-
-
-@lru_cache(maxsize=4096)
-def label_name(name: str) -> str:
-    """Return a label's name as it is compared: "Enhancing_Tumor" and "enhancing tumour" are the same."""
-    name = re.sub(r"[-_\s]+", " ", unicodedata.normalize("NFC", name)).strip().lower()
-    name = re.sub(r"\btumor", "tumour", re.sub(r"\bedema", "oedema", name))
-    return _LABELS.get(name, name)
 
 
 def normal_name(name: str) -> str:

@@ -55,15 +55,17 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     pattern = description.patient_pattern
     if not pattern and not description.patients:
         return folder
-    names = CaseNames(case.name for case in folder.cases)
+    names = CaseNames(case.name for case in folder.cases + folder.test_cases)
     listed = {names.resolve(name): patient for name, patient in description.patients.items()}
-    cases = []
-    for case in folder.cases:
+
+    def assign(case: Case) -> Case:
         matched = _match(pattern, case.name) if pattern else None
-        cases.append(replace(case, patient=listed.get(normal_name(case.name), matched)))
+        return replace(case, patient=listed.get(normal_name(case.name), matched))
+
+    cases = tuple(map(assign, folder.cases))
     if not any(case.patient for case in cases):
         raise invalid('has "patients" or a "patientPattern" that fit no case; use the names of cases, without folder')
-    return replace(folder, cases=tuple(cases))
+    return replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
 
 
 def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:

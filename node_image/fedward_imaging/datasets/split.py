@@ -35,6 +35,9 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
     Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
     """
     declared = _declared_sides(folder.root, folder.cases, data)
+    for index in _of_test_patients(folder, data):
+        if declared[index] != VALIDATION:
+            declared[index] = TEST
     patients = case_patients(folder, data, checked)
     sound = [each.problem is None for each in checked]
     sides = _decide(declared, patients, sound, data.validation_fraction, seed)
@@ -46,6 +49,17 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
         (side or by_content.get((each.image_digest, each.label_digest), "")) if each.is_usable else ""
         for each, side in zip(checked, sides, strict=True)
     ]
+
+
+def _of_test_patients(folder: Folder, data: Data) -> list[int]:
+    """Return the positions of the cases whose patient also has a test case."""
+    names = {case.name for case in folder.cases}
+    # A test set that repeats names has its own numbering.
+    if any(case.name in names for case in folder.test_cases):
+        return []
+    patients = group_cases(folder.cases + folder.test_cases, data.patient_pattern)
+    tested = set(patients[len(folder.cases) :])
+    return [index for index in range(len(folder.cases)) if patients[index] in tested]
 
 
 def _declared_sides(root: Path | None, cases: Sequence[Case], data: Data) -> list[str | None]:

@@ -15,9 +15,10 @@ from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.description import DESCRIPTION, read_description
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
 from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
-from fedward_imaging.datasets.names import channel_name, stem_of
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.scans import Images, read_images
 from fedward_imaging.io.formats import ending_of, same_format
+from fedward_protocol.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 __all__ = ["Images", "find_scans", "read_images"]

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from pathlib import Path
 
 import numpy as np
 
+from fedward_imaging.io.formats import MINC, ending_of
 from fedward_imaging.io.grids import LPS_TO_RAS, Grid, affine_of
 from fedward_imaging.io.image_file import ImageFile, check_size, with_four_axes
+from fedward_imaging.io.integrity import check_intact
 
 _READING = threading.Lock()
 """HDF5, with which ITK also probes other files, is not thread-safe."""
@@ -22,7 +25,11 @@ def read_itk(path: Path) -> ImageFile:
     reader.SetFileName(bytes(path).decode())  # raises for a name that is not UTF-8, which SimpleITK cannot take
     with _READING:
         reader.ReadImageInformation()
-        check_size([*reader.GetSize(), reader.GetNumberOfComponents()])
+    shape = [*reader.GetSize(), reader.GetNumberOfComponents()]
+    check_size(shape)
+    item_size = SimpleITK.Image([1, 1], reader.GetPixelID()).GetSizeOfPixelComponent()
+    check_intact(path, math.prod(shape), item_size)
+    with _READING:
         image = reader.Execute()
     dimensions = image.GetDimension()
     spatial = min(dimensions, 3)
@@ -32,4 +39,6 @@ def read_itk(path: Path) -> ImageFile:
     values = with_four_axes(values, spatial)
     steps = (np.reshape(image.GetDirection(), (dimensions, dimensions)) * image.GetSpacing()).T
     affine = affine_of(steps[:spatial, :spatial], np.array(image.GetOrigin()[:spatial]))
-    return ImageFile(values, Grid(values.shape[:3], LPS_TO_RAS @ affine))
+    if ending_of(path.name) not in MINC:  # ITK passes MINC's RAS coordinates on unchanged
+        affine = LPS_TO_RAS @ affine
+    return ImageFile(values, Grid(values.shape[:3], affine))

@@ -1,4 +1,4 @@
-"""Read NIfTI, Analyze and FreeSurfer's MGH with nibabel."""
+"""Read NIfTI, Analyze, MINC 1 and FreeSurfer's MGH with nibabel."""
 
 from __future__ import annotations
 
@@ -36,6 +36,20 @@ def read_nifti(path: Path) -> ImageFile:
     unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
     grid = Grid(values.shape[:3], scaled(stored.affine, unit), header=header)
     return ImageFile(values, grid, unit, _qform(header, unit), is_colour=is_colour)
+
+
+def is_minc1(path: Path) -> bool:
+    """Return whether a MINC file is of the first version, which ITK cannot read."""
+    with path.open("rb") as stream:
+        return stream.read(3) == b"CDF"
+
+
+def read_minc1(path: Path) -> ImageFile:
+    """Read a file; time, which MINC stores first, becomes channels."""
+    stored: Any = nibabel.load(path)
+    check_size(stored.shape)
+    values = np.moveaxis(stored.get_fdata(dtype=np.float32), (-3, -2, -1), (0, 1, 2))
+    return ImageFile(with_four_axes(values, 3), Grid(values.shape[:3], stored.affine))
 
 
 def _qform(header: Any, unit: float) -> Affine | None:

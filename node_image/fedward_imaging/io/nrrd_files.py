@@ -100,6 +100,6 @@ def _segments(header: dict[str, Any]) -> tuple[Segment, ...]:
             number = match[1]
             value = header.get(f"Segment{number}_LabelValue")
             # Older files give no values, and have one layer for each segment.
-            layer = header.get(f"Segment{number}_Layer", number if value is None else 0)
+            layer: Any = header.get(f"Segment{number}_Layer", number if value is None else 0)
             segments.append(Segment(name, int(layer), None if value is None else int(value)))
     return tuple(segments)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Set
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import numpy as np
 from numpy.typing import NDArray
@@ -19,11 +19,8 @@ _FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
 
 def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
     """Read an image, or a label map if its possible values are given."""
-    try:
-        picture = Image.open(path, formats=_FORMATS)
-    except Image.DecompressionBombError as error:
-        raise unreadable("a picture has more than 178 million pixels; cut it into tiles") from error
-    with picture:
+    # Given a path, Pillow maps a TIFF file into memory and then mixes up the sides of a turned one.
+    with path.open("rb") as stream, _open(stream) as picture:
         # A camera's further frames (MPO) are previews.
         if picture.format in ("PNG", "GIF") and getattr(picture, "n_frames", 1) > 1:
             raise unreadable("a picture is an animation; save each frame as a file")
@@ -49,6 +46,13 @@ def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
     if is_label and not is_visible.all() and not np.array_equal(is_visible, colours.any(axis=3)):
         raise unreadable("a label map is drawn with transparency; save it as a grey picture with background 0")
     return colours
+
+
+def _open(stream: BinaryIO) -> Image.Image:
+    try:
+        return Image.open(stream, formats=_FORMATS)
+    except Image.DecompressionBombError as error:
+        raise unreadable("a picture has more than 178 million pixels; cut it into tiles") from error
 
 
 def _has_deep_colour(path: Path) -> bool:

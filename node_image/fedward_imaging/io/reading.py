@@ -10,7 +10,7 @@ from fedward_imaging.io import formats
 from fedward_imaging.io.grids import is_invertible
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.itk import read_itk
-from fedward_imaging.io.nifti import read_nifti
+from fedward_imaging.io.nifti import is_minc1, read_minc1, read_nifti
 from fedward_imaging.io.nrrd_files import read_nrrd
 from fedward_imaging.io.pictures import read_picture
 from fedward_imaging.io.tiff import read_tiff, spacing_file
@@ -60,6 +60,8 @@ def _read(path: Path, ending: str, labels: Set[int] | None) -> ImageFile:
         return read_tiff(path, labels)
     if ending in formats.PICTURES:
         return read_picture(path, labels)
+    if ending in formats.MINC and is_minc1(path):
+        return read_minc1(path)
     return read_itk(path)
 
 

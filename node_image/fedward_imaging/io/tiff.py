@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import re
 from collections.abc import Set
 from pathlib import Path
@@ -26,6 +27,7 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
         page = tiff.pages.first
         shape, axes = _dimensions(tiff)
         check_size(shape)
+        _check_complete(tiff, shape)
         is_colour = page.photometric == tifffile.PHOTOMETRIC.RGB
         is_plain = is_colour or page.photometric == tifffile.PHOTOMETRIC.MINISBLACK or page.bitspersample == 1
         is_upright = page.tags.valueof("Orientation", 1) == 1
@@ -57,6 +59,15 @@ def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:
     if all(series.shape == first.keyframe.shape for series in tiff.series):
         return (len(tiff.series), *first.shape), f"Z{first.axes}"
     raise unreadable("a TIFF file holds several images; save each as a file")
+
+
+def _check_complete(tiff: Any, shape: tuple[int, ...]) -> None:
+    """Raise for a stack that is cut short, of which tifffile returns the slices that are left."""
+    tiff.filehandle.seek(tiff.pages.next_page_offset)
+    points_to_lost_page = tiff.filehandle.read(tiff.tiff.offsetsize) != bytes(tiff.tiff.offsetsize)
+    declared_pages = (tiff.imagej_metadata or {}).get("images", 1)
+    if points_to_lost_page or math.prod(shape) < declared_pages * math.prod(tiff.pages.first.shape[:2]):
+        raise EOFError
 
 
 def _decode(tiff: Any, path: Path, shape: tuple[int, ...]) -> NDArray[Any]:

@@ -1,0 +1,184 @@
+"""What a data set declares, its patients and its split."""
+
+import json
+import shutil
+import subprocess
+import sys
+
+import pytest
+from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
+
+from fedward_imaging.datasets.dataset import case_patients, inspect, patients_of
+from fedward_imaging.datasets.layouts import find_cases, is_ct
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"training": entries(NAMES[:4]), "validation": entries(NAMES[4:])},
+        {"validation": entries(NAMES[4:])},
+        {"training": entries(NAMES[:4], fold=0) + entries(NAMES[4:], fold=1), "validationFold": 1},
+        {"validationFold": 0},
+    ],
+)
+def test_declared_validation_cases_are_held_out(fields, tmp_path):
+    (tmp_path / "splits_final.json").write_text(json.dumps([{"train": NAMES[:4], "val": NAMES[4:]}]))
+    split = split_of(nnunet(tmp_path, **fields))
+    assert (split.training, split.validation) == (list(NAMES[:4]), list(NAMES[4:]))
+
+
+def test_a_patient_of_the_test_list_is_not_trained_on(tmp_path):
+    names = ["P1_a", "P2_a", "P3_a", "P1_b"]
+    split = split_of(nnunet(tmp_path, names, test=entries(["P1_b"]), patientPattern=r"(P\d)"))
+    assert sorted(split.training + split.validation) == ["P2_a", "P3_a"]
+
+
+@pytest.mark.parametrize(
+    ("fields", "detail"),
+    [
+        ({"training": entries(NAMES), "validation": entries(NAMES[:1])}, "also for validation"),
+        ({"training": entries(NAMES), "test": [".\\imagesTr\\case0.nii"]}, "also for validation or test"),
+        ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "1 patients in both"),
+        ({"training": [{"label": "case0"}]}, "each case"),
+        ({"file_ending": ".png"}, "holds 6 .nii.gz"),
+        ({"file_ending": ".npy"}, "cannot be read"),
+        ({"labels": {"liver": 1.5}}, "whole numbers"),
+        ({"labels": {"liver": 70000}}, "whole numbers"),
+        ({"labels": {"background": 1, "liver": 0}}, "background"),
+        ({"labels": {"liver": 1, "Ignore": 1}}, "its own"),
+        ({"regions_class_order": [1]}, "2 values"),
+        ({"undrawn": ["spleen"]}, "no label"),
+        ({"patient_pattern": "(.)"}, 'spell it "patientPattern"'),
+        ({"patientPattern": "("}, "regular expression"),
+        ({"patients": {"P1": ["case0"]}}, "one patient for each"),
+        ({"patients": {"P1": "case0"}}, "fit no case"),
+        ({"validationFold": 0}, "no folds"),
+    ],
+)
+def test_what_cannot_be_followed_is_refused(fields, detail, tmp_path):
+    with pytest.raises(RefusedError, match=detail) as refused:
+        split_of(nnunet(tmp_path, **fields))
+    assert "case0" not in str(refused.value)
+
+
+@pytest.mark.parametrize("name", ["dataset.json", "split.json"])
+@pytest.mark.parametrize(
+    ("text", "detail"),
+    [
+        ('{\n"Smith": 1,}', "invalid JSON at line 2, column 1[12]"),
+        ('{"Smith": 1,\n"Smith": 2}', "repeats a key.*line 1, 2"),
+        ("[" * 33 + "]" * 33, "32 levels"),
+    ],
+)
+def test_invalid_json_is_located_but_not_quoted(name, text, detail, tmp_path):
+    (nnunet(tmp_path) / name).write_text(text, "utf-8-sig")
+    with pytest.raises(RefusedError, match=f"{name} .*{detail}") as refused:
+        split_of(tmp_path)
+    assert "Smith" not in str(refused.value)
+
+
+@pytest.mark.parametrize(
+    ("fields", "expected"),
+    [
+        ({"numTraining": 6, "file_ending": ".nii"}, {}),
+        ({"numTraining": 7}, {"CaseCountDiffers": 1}),
+        ({"training": entries(NAMES[:5])}, {"FilesUnused": 2}),
+        ({"training": entries(NAMES, fold=0)}, {"SplitNotApplied": 1}),
+        ({"patients": {"case0.nii.gz": 1}}, {"PatientUnknown": 5}),
+        ({"patientPattern": "case"}, {"NoValidationCases": 1}),
+    ],
+)
+def test_what_is_doubtful_gets_a_warning(fields, expected, tmp_path):
+    assert warnings_of(nnunet(tmp_path, **fields)) == expected
+
+
+def test_regions_are_painted_in_the_declared_order_or_the_largest_first(tmp_path):
+    nnunet(tmp_path, labels={"tumour": 1, "whole": [1, 2], "ignore": 3})
+    assert list(find_cases(tmp_path).label_values.items()) == [("whole", 2), ("tumour", 1)]
+    declare(tmp_path, regions_class_order=[5, 4])
+    assert list(find_cases(tmp_path).label_values.items()) == [("tumour", 5), ("whole", 4)]
+
+
+def copy_case(root, name, copy):
+    for form in ("imagesTr/{}_0000.nii.gz", "labelsTr/{}.nii.gz"):
+        shutil.copy(root / form.format(name), root / form.format(copy))
+
+
+@pytest.mark.parametrize(
+    "repeat",
+    [
+        lambda root: declare(root, training=entries([*NAMES, "case1"])),
+        lambda root: save(root / "imagesTr/case1_0000.nii", noise("case1")),
+        lambda root: copy_case(root, "case1", "Copy of case1"),
+    ],
+)
+def test_a_repeated_case_counts_once_and_moves_nobody(repeat, tmp_path):
+    before = split_of(nnunet(tmp_path))
+    repeat(tmp_path)
+    assert split_of(tmp_path) == before
+    assert warnings_of(tmp_path) == {"CasesRepeated": 1}
+    assert inspect(tmp_path).complete == 6
+
+
+@pytest.mark.parametrize(("labels", "held_out"), [(boxes(1, 2), "case0"), (boxes(1), "renamed")])
+def test_a_held_out_image_is_not_trained_on_under_another_name(labels, held_out, tmp_path):
+    copy_case(nnunet(tmp_path, validation=entries(["renamed"])), "case0", "renamed")
+    save(tmp_path / "labelsTr/renamed.nii.gz", labels)
+    split = split_of(tmp_path)
+    assert (split.training, split.validation) == (list(NAMES[1:]), [held_out])
+
+
+@pytest.mark.parametrize("side", ["training", "validation"])
+def test_damage_empties_neither_side(side, tmp_path):
+    for name in getattr(split_of(nnunet(tmp_path), validation_fraction=0.5), side):
+        (tmp_path / f"labelsTr/{name}.nii.gz").write_bytes(b"")
+    assert len(getattr(split_of(tmp_path, validation_fraction=0.5), side)) == 1
+
+
+def test_the_split_is_the_released_one(tmp_path):
+    assert split_of(nnunet(tmp_path), validation_fraction=0.5).validation == ["case1", "case2", "case3"]
+
+
+def test_the_first_group_is_the_patient():
+    assert patients_of(["P1_a", "P1_b", "Q2"], r"^(P\d+)_(\w+)|^Q(\d)") == ["P1", "P1", "2"]
+
+
+def test_the_data_set_and_the_job_both_keep_cases_together(tmp_path):
+    folder = find_cases(nnunet(tmp_path, ["a1", "a2", "b1", "c1"], patients={"a2": "X", "b1": "X", "a1": "Y"}))
+    assert case_patients(folder, Data(dataset="site", patient_pattern="^(.)")) == ["X", "X", "X", "c"]
+
+
+@pytest.mark.parametrize("form", ["P{}_TP{}", "P{}V{}", "study3_{}_2020-0{}-01_ct"])
+def test_visits_are_suspected(form, tmp_path):
+    names = [form.format(patient, visit) for patient in range(3) for visit in range(6)]
+    assert warnings_of(nnunet(tmp_path, names)) == {"SamePatientSuspected": 18}
+
+
+@pytest.mark.parametrize("form", ["case{}_0000", "case_000{}"])
+def test_label_maps_named_like_their_images_are_found(form, tmp_path):
+    for name in map(form.format, range(3)):
+        save(tmp_path / f"imagesTr/{name}.nii.gz", noise(name))
+        save(tmp_path / f"labelsTr/{name}.nii.gz", boxes(1))
+    assert inspect(nnunet(tmp_path, [])).complete == 3
+
+
+def test_channels_of_one_name_are_told_apart(tmp_path):
+    save(tmp_path / "imagesTr/a_0001.nii.gz", noise("pet"))
+    [case] = find_cases(nnunet(tmp_path, ["a"], channel_names={0: "CT", 1: "CT"})).cases
+    assert {name: each.path.name for name, each in case.images.items()} == {
+        "ct": "a_0000.nii.gz",
+        "ct_1": "a_0001.nii.gz",
+    }
+
+
+def test_ct_is_recognised_by_its_names():
+    assert all(map(is_ct, ["CT", " ct ", "CTA", "NCCT", "ct_1", "CT (venous)", "C.T.", "ＣＴ", "Computed Tomography"]))
+    assert not any(map(is_ct, ["OCT", "SPECT", "CBCT", "PET-CT", "duct", "T1c", "cT1", "CTV", ""]))
+
+
+@pytest.mark.parametrize(("module", "library"), [("layouts", "nibabel"), ("dataset", "SimpleITK")])
+def test_libraries_are_imported_only_where_needed(module, library):
+    code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"
+    subprocess.run([sys.executable, "-c", code], check=True)
