@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
+from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, InputError
 
 # Everything else is imported where it is used, so that `fedward --help` answers at once.
@@ -19,6 +20,14 @@ class Approval(StrEnum):
     MANUAL = "manual"
 
 
+class Role(StrEnum):
+    """The side of a federation."""
+
+    HUB = "hub"
+    SITE = "site"
+
+
+HubNamespace = Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's release.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 
 
@@ -40,12 +49,14 @@ def approve(
         str | None, typer.Option("--namespace", "-n", help="Namespace of the SiteJob; kubectl's default if left out.")
     ] = None,
     yes: Yes = False,
+    output: Output = Format.TEXT,
 ) -> None:
     """Approve a job at a hospital whose SitePolicy has approval: manual.
 
     At the hub, "fedward approve site NAME" admits a site that was invited with --approval manual.
     """
     from fedward_cli.cluster import approvals
+    from fedward_cli.deprecated.cluster_documents import of_request
 
     is_site = name == "site"
     chosen = site if is_site else name
@@ -53,17 +64,18 @@ def approve(
         raise InputError(f'"{name} {site}" cannot be approved: name one SiteJob, or write site NAME')
     if chosen is None:
         waiting = approvals.pending_sites() if is_site else approvals.pending_jobs(namespace)
-        typer.echo("\n".join(map(str, waiting)) or "Nothing waits for an approval.")
+        text = "\n".join(map(str, waiting)) or "Nothing waits for an approval."
+        _print(output, text, {"waiting": [of_request(each) for each in waiting]})
         return
     request = approvals.site_request(chosen) if is_site else approvals.job_request(chosen, namespace)
-    typer.echo(request)
+    typer.echo(request, err=output is not Format.TEXT)
     if not request.is_approved:
-        _confirm("Approve?", yes)
+        confirm("Approve?", yes, output)
         if is_site:
             approvals.approve_site(request)
         else:
             approvals.approve_job(request)
-    typer.echo("Approved.")
+    _print(output, "Approved.", of_request(request) | {"approved": True})
 
 
 def invite(
@@ -72,8 +84,8 @@ def invite(
     approval: Annotated[
         Approval | None, typer.Option(help="Whether a person at the hub has to approve the site; automatic by default.")
     ] = None,
-    expires: Annotated[str, typer.Option(help="Lifetime of the invitation.")] = "168h",
-    namespace: Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's release.")] = "fedward",
+    expires: Annotated[str, typer.Option(help="Lifetime of the invitation: 7d, 12h, 30m.")] = "168h",
+    namespace: HubNamespace = "fedward",
     yes: Annotated[
         bool, typer.Option("--yes", "-y", help="Also if that excludes a site until it is approved again.")
     ] = False,
@@ -87,6 +99,7 @@ def invite(
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
         f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml",
         *([f"Then approve it here: fedward approve site {site}"] if invitation.is_manual else []),
+        *([f"warning: {invitation.warning}"] if invitation.warning else []),
     ]
     typer.echo("\n".join(notes), err=True)
 
@@ -94,30 +107,57 @@ def invite(
 def revoke_site(
     name: Annotated[str, typer.Argument(help="Name of the site in the federation.")],
     yes: Yes = False,
+    output: Output = Format.TEXT,
 ) -> None:
     """Revoke a site: its tokens become invalid within seconds, and running jobs continue without it."""
     from fedward_cli.cluster.sites import jobs_of, revoke
 
-    typer.echo(f"{name} takes part in {', '.join(jobs_of(name)) or 'no job'}.")
-    _confirm(f"Revoke {name}?", yes)
+    jobs = jobs_of(name)
+    typer.echo(f"{name} takes part in {', '.join(jobs) or 'no job'}.", err=output is not Format.TEXT)
+    confirm(f"Revoke {name}?", yes, output)
     revoke(name)
-    typer.echo(f"{name} is revoked.")
+    _print(output, f"{name} is revoked.", {"site": name, "revoked": True, "jobs": jobs})
 
 
 def doctor(
     namespace: Annotated[
         str | None, typer.Option("--namespace", "-n", help="Check this namespace only, not the whole cluster.")
     ] = None,
+    gpu: Annotated[
+        bool, typer.Option("--gpu", help="At a hospital: also test one GPU in a pod; print card, driver and precision.")
+    ] = False,
+    role: Annotated[Role | None, typer.Argument(hidden=True)] = None,
+    output: Output = Format.TEXT,
 ) -> None:
     """Find out what is wrong with an installation and its jobs; exits with 1 if something is."""
-    from fedward_cli.cluster.doctor import examine
+    from fedward_cli.cluster.doctor import examine, require_role
+    from fedward_cli.deprecated.cluster_documents import of_diagnosis
 
-    diagnosis = examine(namespace)
-    typer.echo(diagnosis)
+    if role:
+        namespace = namespace or "fedward"
+        require_role(role, namespace)
+    # A hub's jobs are in other namespaces.
+    diagnosis = examine(None if role is Role.HUB else namespace)
+    _print(output, str(diagnosis), of_diagnosis(diagnosis, role, namespace))
+    if gpu:
+        from fedward_cli.cluster.gpu_check import check_gpu
+
+        if not check_gpu(namespace or "fedward", lambda line: typer.echo(line, err=output is not Format.TEXT)):
+            raise typer.Exit(FAILED)
     if not diagnosis.is_healthy:
         raise typer.Exit(FAILED)
 
 
-def _confirm(question: str, yes: bool) -> None:
+def _print(output: Format, text: str, document: dict[str, Any]) -> None:
+    if output is Format.TEXT:
+        typer.echo(text)
+    else:
+        show(output, document)
+
+
+def confirm(question: str, yes: bool, output: Format) -> None:
+    """Ask, unless --yes was given; any other answer than yes ends the command."""
+    if not yes and output is not Format.TEXT:
+        raise InputError("--output asks no questions: add --yes")
     if not yes and not typer.confirm(question):
         raise typer.Exit(FAILED)

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, KindUnknownError, Kubectl, kubectl, listed
+from fedward_cli.cluster.kubectl import (
+    ClusterError,
+    ForbiddenError,
+    KindUnknownError,
+    Kubectl,
+    find,
+    kubectl,
+    listed,
+)
 from fedward_operator.diagnosis import CHECKED, Level, ObjectProblem, diagnose
 
 
@@ -48,3 +56,9 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
         hint = f"; no right to {', '.join(unreadable)}; name a namespace with -n" if unreadable else ""
         raise ClusterError(f"nothing of Fedward is in {namespace or 'this cluster'}{hint}")
     return Diagnosis(diagnose(objects), unreadable, len(objects))
+
+
+def require_role(role: str, namespace: str, run: Kubectl = kubectl) -> None:
+    """Raise a ClusterError unless the namespace has an operator of this role, `hub` or `site`."""
+    if find(run, "deployment", f"fedward-{role}-operator", namespace) is None:
+        raise ClusterError(f"there is no {role} in the namespace {namespace}: name its release's namespace with -n")

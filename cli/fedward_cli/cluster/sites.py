@@ -25,6 +25,7 @@ from fedward_cli.errors import InputError
 from fedward_operator import naming
 from fedward_operator.api.common import API_VERSION, parse_duration
 from fedward_operator.naming import INVITATION, MEMBER
+from fedward_operator.site.tokens import read_token
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,7 @@ class Invitation:
         ca: CA of the hub's API server, PEM.
         token: one-time secret.
         is_manual: a person at the hub has to approve the site.
+        warning: the API server shortened the lifetime.
     """
 
     site: str
@@ -45,6 +47,7 @@ class Invitation:
     token: str
     expires: str
     is_manual: bool
+    warning: str | None = None
 
     def values(self) -> str:
         """Return the values file for the site's chart."""
@@ -76,7 +79,7 @@ def invite(
     Args:
         site: its name in the federation.
         namespace: namespace of the hub's release.
-        expires: lifetime of the invitation: `168h`, `30m`.
+        expires: lifetime of the invitation: `7d`, `168h`, `30m`.
         display_name: the hospital's name; unchanged where None.
         approval: `automatic` or `manual`; unchanged where None.
         end_membership: invite a site again that joined with manual approval. It is out until it is approved again.
@@ -89,6 +92,8 @@ def invite(
     if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,38}[a-z0-9])?", site):
         text = f'"{site}" is no valid site name: use at most 40 lower-case letters, digits and hyphens'
         raise InputError(f"SITE: {text}")
+    if days := re.fullmatch(r"([0-9]{1,5})d", expires):
+        expires = f"{24 * int(days[1])}h"
     try:
         lifetime = parse_duration(expires)
     except ValueError as error:
@@ -123,7 +128,23 @@ def invite(
     created = json.loads(run(["create", "token", INVITATION, "--duration", expires, "-o", "json", *home]))
     token, ends = created["status"]["token"], created["status"]["expirationTimestamp"]
     data = hub["data"]
-    return Invitation(site, data["federation"], data["address"], ca["data"]["ca.crt"], token, ends, is_manual)
+    address = data.get("address") or data["door"]  # its name in the first release
+    warning = shortened(token, lifetime)
+    return Invitation(site, data["federation"], address, ca["data"]["ca.crt"], token, ends, is_manual, warning)
+
+
+def shortened(token: str, requested: timedelta) -> str | None:
+    """Return a warning if the hub's API server gave a token less than the requested lifetime, as EKS and GKE do."""
+    validity, _, _ = read_token(token)
+    lifetime = validity.ends - validity.begins
+    if lifetime >= requested:
+        return None
+    hour = timedelta(hours=1)
+    outage = validity.ends - validity.renewal
+    return (
+        f"the hub's API server limits tokens to {lifetime / hour:g} hours. Invitations expire that early, and a site "
+        f"that cannot reach the hub for more than {outage // hour} hours may need a new one"
+    )
 
 
 def rights(site: str) -> list[Object]:

@@ -61,10 +61,13 @@ def of_job(job: Object) -> Progress:
     )
     return Progress(
         name=job["metadata"]["name"],
+        namespace=job["metadata"].get("namespace", ""),
+        attempt=status.get("attempt", 0),
+        started=status.get("startTime"),
         state=status.get("state", "Pending"),
         message=message,
         round=status.get("round", 0),
-        rounds=status.get("rounds") or spec["rounds"]["count"],
+        rounds=status.get("rounds") or (spec.get("rounds") or {}).get("count", 0),
         metric=metric,
         value=(status.get("metrics") or {}).get(metric),
         sites=tuple(
@@ -74,6 +77,7 @@ def of_job(job: Object) -> Progress:
                 site.get("reason", ""),
                 site.get("message", ""),
                 (site.get("metrics") or {}).get(metric),
+                round=site.get("round", 0),
             )
             for site in status.get("sites") or ()
         ),

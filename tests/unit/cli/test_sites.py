@@ -1,6 +1,9 @@
 """Invitations and `fedward doctor`, with a fake kubectl."""
 
+import base64
+import json
 import re
+from datetime import timedelta
 
 import pytest
 import yaml
@@ -10,7 +13,7 @@ from tests.unit.cli.jobs import UNKNOWN, Kubectl, condition, forbidden, job
 
 from fedward_cli.cluster.doctor import examine
 from fedward_cli.cluster.kubectl import ClusterError
-from fedward_cli.cluster.sites import Invitation, rights
+from fedward_cli.cluster.sites import Invitation, rights, shortened
 
 
 def test_the_doctor_lists_unreadable_resources():
@@ -50,3 +53,10 @@ def test_an_invitation_is_valid_yaml_with_any_values():
         "hub": {"address": "hub:443", "ca": pem},
         "invitation": {"token": "a.b.c"},
     }
+
+
+def test_a_token_that_the_api_server_shortened_gives_a_warning():
+    claims = {"iat": 0, "exp": 86400, "kubernetes.io": {"namespace": "n", "serviceaccount": {"uid": "u"}}}
+    token = f"a.{base64.urlsafe_b64encode(json.dumps(claims).encode()).decode()}.c"
+    assert re.search("to 24 hours.* more than 20 hours", shortened(token, timedelta(days=7)))
+    assert shortened(token, timedelta(days=1)) is None

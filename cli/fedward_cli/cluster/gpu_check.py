@@ -1,0 +1,99 @@
+"""`fedward doctor --gpu`: run the trainer's GPU check in a pod that is placed like a trainer."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find, kubectl, listed, within
+from fedward_operator import naming, pods
+from fedward_operator.api.policy import GpuAllocation
+from fedward_operator.diagnosis import printable
+from fedward_operator.site.admission import gpu_resource
+
+COMPONENT = "gpu-check"
+_PATIENCE_S = 900
+"""Enough to start a node and pull the trainer's image."""
+
+
+def check_gpu(namespace: str, say: Callable[[str], None], run: Kubectl = kubectl) -> bool:
+    """Print card, driver and precision of one GPU of a site, and return whether a trainer can use it.
+
+    Raises:
+        ClusterError: there is no site with GPUs, or the pod does not end in time.
+    """
+    created = json.loads(run(["create", "-f", "-", "-o", "json"], json.dumps(_pod(namespace, run))))
+    name = created["metadata"]["name"]
+    try:
+        say(f"checking one GPU in the pod {name}")
+        status = _wait(name, namespace, say, run)
+        # A pod that the kubelet rejected has a message and no log.
+        report = _report(status.get("message") or run(["logs", name, *within(namespace)]))
+    finally:
+        run(["delete", "pod", name, "--ignore-not-found", "--wait=false", *within(namespace)])
+    for gpu in report.get("gpus", ()):
+        say(f"card:      {gpu['card']}, {gpu['memoryGiB']} GiB")
+        say(f"precision: {gpu['precision']}")
+    say(f"driver:    {report.get('driver') or 'unknown'}")
+    say(f"image:     torch {report.get('torch') or 'unknown'}, CUDA {report.get('cuda') or 'unknown'}")
+    say("The GPU is usable." if report["usable"] else f"error: {report['problem']}")
+    return bool(report["usable"])
+
+
+def _pod(namespace: str, run: Kubectl) -> Object:
+    operator = find(run, "deployment", "fedward-site-operator", namespace)
+    if operator is None:
+        raise ClusterError(f"there is no site in the namespace {namespace}: name its release's namespace with -n")
+    arguments = operator["spec"]["template"]["spec"]["containers"][0]["args"]
+    settings = dict(each.split("=", 1) for each in arguments if "=" in each)
+    if "--pod-template" not in settings:
+        raise ClusterError("this site's version has no GPU check: upgrade its chart")
+    policies = listed(run, "sitepolicies.fedward.io", *within(namespace))
+    allocations = [each["spec"]["gpus"] for each in policies if "gpus" in each["spec"]]
+    if not allocations:
+        raise ClusterError(f"no SitePolicy in the namespace {namespace} allocates a GPU: set policy.gpus")
+    gpus = GpuAllocation.model_validate(allocations[0])
+
+    container = pods.restricted_container(COMPONENT, settings["--trainer-image"], ["gpu"], [pods.mount("tmp")])
+    container["resources"] = {"limits": {"cpu": "500m", "memory": "3Gi", gpu_resource(gpus): "1"}}
+    template = json.loads(settings["--pod-template"])
+    labels = {naming.LABEL_COMPONENT: COMPONENT}
+    pod = pods.restricted_pod(template, labels, [container], [{"name": "tmp", "emptyDir": {}}])
+    pod["metadata"] |= {"generateName": f"fedward-{COMPONENT}-", "namespace": namespace}
+    pod["spec"] |= {
+        "activeDeadlineSeconds": _PATIENCE_S,
+        "nodeSelector": dict(gpus.node_selector),
+        "tolerations": allocations[0].get("tolerations", []),
+        "runtimeClassName": gpus.runtime_class_name,
+    }
+    return {"apiVersion": "v1", "kind": "Pod", **pod}
+
+
+def _wait(name: str, namespace: str, say: Callable[[str], None], run: Kubectl) -> Object:
+    """Return the status of the pod once it has ended."""
+    deadline = time.monotonic() + _PATIENCE_S
+    shown = None
+    while time.monotonic() < deadline:
+        pod = find(run, "pod", name, namespace)
+        if pod is None:
+            raise ClusterError(f"the pod {name} was deleted; run the command again")
+        if pod["status"].get("phase") in ("Succeeded", "Failed"):
+            return dict(pod["status"])
+        problem = pods.diagnose([pods.view_pod(pod)], None)
+        if problem and problem != shown:
+            say(f"waiting: {problem.reason}: {problem.message}")
+            shown = problem
+        time.sleep(1)
+    raise ClusterError(f"the pod {name} did not end within {_PATIENCE_S // 60} minutes; it needs a free GPU")
+
+
+def _report(log: str) -> Object:
+    """Find the check's line of JSON among the warnings of libraries."""
+    for line in reversed(log.splitlines()):
+        with suppress(ValueError):
+            found = json.loads(line)
+            if isinstance(found, dict) and "usable" in found:
+                return dict(printable(found))
+    return {"usable": False, "problem": f"the check ended without a result: {printable(log[-500:])}"}
