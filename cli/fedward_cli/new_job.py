@@ -101,19 +101,24 @@ def _job(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
 
 def _data_of(folder: Path) -> dict[str, Any]:
     """Return the channels of a data set, and a region for each label; without a dataset.json it is BraTS."""
-    from fedward_imaging.datasets.layouts import find_cases
+    from fedward_imaging.datasets.description import DESCRIPTION, read_description
 
-    if not (folder / "dataset.json").exists():
+    if not (folder / DESCRIPTION).exists():
         return {}
     try:
-        found = find_cases(folder)
+        found = read_description(folder / DESCRIPTION)
     except RefusedError as error:
         raise InputError(f"{folder}: {error.detail}") from error
     regions: dict[str, list[str]] = {}
-    for label in found.label_values:
+    for label, values in found.labels.items():
+        if label == "ignore" or values == {0}:
+            continue
         region = metric_name(label)[:28]  # without letters of other scripts, so two can be the same
         regions[f"{region}_{len(regions) + 1}" if region in regions else region] = [label]
-    return {"modalities": list(found.channels), "regions": regions}
+    # In the file's own spelling, as in the plans of runs that were begun before.
+    spelt = found.document.get("channel_names") or found.document.get("modality")
+    names = [spelt.get(str(key), name) if isinstance(spelt, dict) else name for key, name in found.channels.items()]
+    return {"modalities": names, "regions": regions} if regions else {}
 
 
 def _program_files(program: Path) -> dict[str, str]:

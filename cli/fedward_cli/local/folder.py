@@ -17,7 +17,7 @@ from pydantic import ValidationError
 from fedward_cli.errors import InputError, damaged
 from fedward_cli.results import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, explain_unreadable
 
 if TYPE_CHECKING:  # the tracker at a hub reads no documents
     from fedward_cli.job_file import JobFile
@@ -55,6 +55,8 @@ class Folder:
         try:
             return Plan.parse(self.plan.read_bytes())
         except ValidationError as error:
+            if error.errors()[0]["type"] in ("extra_forbidden", "literal_error", "union_tag_invalid", "value_error"):
+                raise InputError(f"{self.plan}: {explain_unreadable(error)}") from error
             raise damaged(str(self.plan), error) from error
 
     def log(self, process: str) -> Path:
