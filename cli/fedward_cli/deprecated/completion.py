@@ -51,6 +51,13 @@ _KINDS = {
     ("approve", "name"): "sitejobs",
 }
 """The resource that a parameter of a command names."""
+_CHOICES = {
+    "output": ("text", "json", "yaml"),
+    "shell": ("bash", "zsh", "fish"),
+    "role": ("hub", "site"),
+    "approval": ("automatic", "manual"),
+    "effort": ("quick", "full"),
+}
 
 
 def candidates(program: Any, words: Sequence[str]) -> list[str]:
@@ -93,7 +100,7 @@ def _values(command: Any, parameter: Any, given: Mapping[str, str]) -> list[str]
 
     kind = _KINDS.get((command.name, parameter.name))
     if kind is None:
-        return [str(choice) for choice in getattr(parameter.type, "choices", ())]
+        return list(_CHOICES.get(parameter.name, ()))
     patterns = ("*/result.json", "*/*/result.json") if parameter.name == "job" else ()
     runs = [str(result.parent) for pattern in patterns for result in Path().glob(pattern)]
     use(given.get("context"), given.get("kubeconfig"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,6 +12,7 @@ import typer
 from fedward_cli.deprecated.output import Format, show_next
 from fedward_cli.deprecated.run_folder import read_progress
 from fedward_cli.progress import Progress
+from fedward_cli.remaining import RemainingTime
 from fedward_cli.results import Problem, read_result
 from fedward_cli.view import View
 
@@ -26,11 +28,13 @@ class Documents(View):
 
     def __init__(self, output: Format) -> None:
         self._output = output
+        self._remaining = RemainingTime()
         self._last: Progress | None = None
 
     def show(self, progress: Progress) -> None:
         if progress != self._last:
-            show_next(self._output, of_progress(progress))
+            left = self._remaining.update(progress, time.monotonic())
+            show_next(self._output, of_progress(progress) | {"remainingSeconds": left and round(left)})
         self._last = progress
 
     def say(self, text: str) -> None:
