@@ -85,7 +85,7 @@ def test_the_command_in_an_error_installs_what_is_missing(source, sources, shell
 
 def test_the_newest_dependencies_train_and_predict(sources, shell, tmp_path):
     shell(f"uv pip install --upgrade 'fedward[all] @ {sources['wheel']}'")
-    print(shell("uv pip freeze").stdout)
+    (tmp_path / "versions.txt").write_text(shell("uv pip freeze").stdout)
     write_site(tmp_path / "new", ["fay"])
 
     shell("fedward run --site north=north --rounds 2 --set training.localSteps=60 --out run")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from fedward_cli.job_file import JobFile, load_job
+from fedward_cli.main import main
 
 GOOD = """\
 apiVersion: fedward.io/v1alpha1
@@ -79,3 +81,18 @@ def documents(write: Write) -> JobFile:
     for site in ("north", "south"):
         (path.parent / "data" / site).mkdir(parents=True)
     return load_job(path)
+
+
+@pytest.fixture
+def command(monkeypatch, capsys):
+    """Run `fedward` in this process, check its exit code, and return its `out` and `err`."""
+
+    def run(*arguments, code=0):
+        monkeypatch.setattr(sys, "argv", ["fedward", *map(str, arguments)])
+        with pytest.raises(SystemExit) as ended:
+            main()
+        output = capsys.readouterr()
+        assert ended.value.code == code, output.err
+        return output
+
+    return run

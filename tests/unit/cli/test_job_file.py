@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 import yaml
+from tests.unit.cli.scans import write_site
 
+from fedward_cli.automatic import configure_job
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import load_job
 from fedward_cli.new_job import parse_sites
@@ -29,8 +31,15 @@ def errors(path, *overrides):
 
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
-def test_every_example_is_valid(example):
-    plan = load_job(example).check_local().plan()
+def test_every_example_is_valid(example, tmp_path):
+    job = load_job(example)
+    if job.job.spec.model.auto:
+        folders = {site: tmp_path / site for site in ("north", "south", "east")}
+        for folder in folders.values():
+            write_site(folder)
+        job = configure_job(load_job(example, (), folders), print)
+
+    plan = job.check_local().plan()
 
     assert plan.rounds.quorum <= len(plan.sites)
 

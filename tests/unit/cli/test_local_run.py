@@ -221,3 +221,16 @@ async def test_an_observer_reconnects_until_the_job_has_ended(documents):
     assert [each.status.state or each.WhichOneof("body") for each in seen] == [
         *("Training", "Training", "Training", "Completed", "round_closed"),
     ]
+
+
+def test_scores_of_another_model_are_not_those_of_the_delivered_one(tmp_path, documents):
+    history = History(tmp_path)
+    ended = status("Completed")
+    ended.status.sites[1].metrics["dice"].CopyFrom(pb.MeanMetric(sum=0.2, count=2))
+    for observation in (part(COUNT, "south", 0.1), closed(COUNT), part(COUNT, "north", 0.8, 0), ended):
+        history.take(observation)
+
+    result = result_of(Attempt(documents.plan(), 1), history, NOW, Ending("Completed", NOW))
+
+    assert result.metrics == {"dice": pytest.approx(0.8)}
+    assert any("leave out south" in problem.detail for problem in result.problems)

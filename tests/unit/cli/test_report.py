@@ -1,14 +1,18 @@
 """The report of a run, as a browser would read it."""
 
+import base64
+import io
 from html.parser import HTMLParser
 
 import numpy as np
 import pytest
+from PIL import Image
 from tests.unit.cli import runs
 
 from fedward_cli.report import write_report
 from fedward_cli.report.data import columns, compare, curves, mean_curve
 from fedward_cli.results import BASELINES, Mean, Network, Problem, Release, SiteResult, write_record
+from fedward_cli.summary import achievements
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"
 
@@ -169,3 +173,34 @@ def test_the_worst_hospital_depends_on_the_direction_of_the_metric():
     for direction, expected in (("minimize", "a"), ("maximize", "b")):
         (column,) = columns(runs.result(sites=sites, metric="error", direction=direction))
         assert column.worst_site == expected
+
+
+def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):
+    regions = [f"organ_{number}" for number in range(117)]
+    north = {f"dice_{region}": Mean(sum=2.4, count=3) for region in regions[:-1]}
+    south = {"dice_organ_0": Mean(sum=0.4, count=1), "hd95_organ_0": Mean(sum=7, count=1)}
+    sites = [SiteResult(name="north", metrics=north), SiteResult(name="south", metrics=south)]
+    result = runs.result(sites=sites, segmentation={"regions": regions})
+
+    page = Page(runs.write(tmp_path, result)).text
+    summary = " ".join(" ".join(achievements(result, tmp_path)).split())
+
+    assert "organ_0 4 0.600 7.0 0.800 0.400" in page
+    assert "organ_115 3 0.800 – 0.800 –" in page
+    assert "organ_0 0.600 7.0 4" in summary
+    for text in (page, summary):
+        assert "organ_116 no score: no validation case has this label" in text
+        assert "fedward predict" in text
+
+
+def test_a_large_picture_is_upright_and_any_region_is_outlined(tmp_path):
+    regions = [f"organ_{number}" for number in range(20)]
+    out = runs.write(tmp_path, runs.result(segmentation={"regions": regions, "dimensions": 2}))
+    truth = np.zeros((20, 1000, 600), bool)
+    truth[19, :100, :100] = True
+    add_example(out, "north", regions=regions, image_0=np.zeros((1000, 600)), truth_0=truth, prediction_0=truth)
+
+    sources = [given["src"] for tag, given in Page(out).elements if tag == "img"]
+
+    outlined = Image.open(io.BytesIO(base64.b64decode(sources[1].partition(",")[2])))
+    assert (outlined.size, outlined.getbbox()) == ((500, 300), (0, 0, 50, 50))

@@ -1,0 +1,89 @@
+"""`fedward run` with the built-in task: without settings, and on runs that earlier releases began."""
+
+import hashlib
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+from tests import releases
+from tests.unit.cli.scans import LABELS, write_site
+
+from fedward_cli.job_file import load_job
+from fedward_cli.phantom import Site, write_sites
+from fedward_cli.results import read_closed, read_result
+from fedward_cli.yaml_text import dump_all
+from fedward_node.gateway.audit import verify
+
+pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+NO_NVML = "class NVMLError(Exception): ...\ndef nvmlInit(): raise NVMLError"
+"""91788e6 imports NVIDIA's library, which is no longer installed; this is what it does without a driver."""
+ROUNDS = 6
+SMALL = (
+    "model.network={name: UNet, args: {channels: [4, 8], strides: [2]}}",
+    "training.patch=[16, 16, 16]",
+    f"rounds.count={ROUNDS}",
+)
+
+
+def fedward(*arguments):
+    done = subprocess.run([*releases.FEDWARD, *arguments], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def begin_and_finish(release, out, *arguments):
+    """Interrupt a release in its second round, and give today's code the same command."""
+    arguments = ("run", *arguments, "--out", out)
+    environment = releases.environment(release)
+    (out.parent / "pynvml.py").write_text(NO_NVML)
+    environment["PYTHONPATH"] += f"{os.pathsep}{out.parent}"
+    with subprocess.Popen([*releases.FEDWARD, *arguments], env=environment, stdout=subprocess.PIPE, text=True) as old:
+        assert any(read_closed(out) for _ in old.stdout), "it closed no round"
+        old.send_signal(signal.SIGINT)
+        old.communicate()
+    assert read_result(out).state == "Stopped"
+    plan = (out / "run/plan.json").read_bytes()
+    closed = read_closed(out)
+    fedward("report", out)
+
+    fedward(*arguments)
+
+    result = read_result(out)
+    assert (result.state, result.attempt, result.rounds_done) == ("Completed", 2, ROUNDS)
+    assert result.plan_digest == hashlib.sha256(plan).hexdigest()
+    assert read_closed(out)[: len(closed)] == closed
+    assert verify(out / "audit/north").is_intact
+    return [(each["region"], each["value"]) for each in json.loads((out / "labels.json").read_text())]
+
+
+def test_a_run_without_a_source_that_6f818f8_began_is_finished(tmp_path):
+    site = write_site(tmp_path / "north")
+    labels = begin_and_finish("6f818f8", tmp_path / "out", site, *(f"--set={each}" for each in SMALL))
+    assert dict(labels) == LABELS
+
+
+def test_a_run_that_91788e6_began_is_finished(tmp_path):
+    list(write_sites(tmp_path, [Site("north", (4, 0), (1, 0), blur=0, noise=0.05)], 16))
+    job = tmp_path / "job.yaml"
+    job.write_text(dump_all(load_job(None, SMALL, {"north": tmp_path / "north"}).documents))
+
+    labels = begin_and_finish("91788e6", tmp_path / "out", job)
+
+    assert labels == [("wt", 2), ("tc", 1), ("et", 3)]
+
+
+def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path):
+    site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(6)])
+    (tmp_path / "north/imagesTr/P01_TP3_0000.nii.gz").write_bytes(b"damaged")
+
+    terminal = fedward("run", site, "--rounds=1", "--set=training.localSteps=2", "--out", tmp_path / "out")
+
+    report = (tmp_path / "out/report.html").read_text()
+    for expected in ("SamePatientSuspected", "1 case skipped", "spleen", "liver", "fedward predict"):
+        assert expected in terminal
+        assert expected in report
+    assert "P01_TP3" in terminal
+    assert "P01" not in report

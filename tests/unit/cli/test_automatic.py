@@ -1,0 +1,79 @@
+"""Jobs that are configured from the sites' data."""
+
+import pytest
+from tests.unit.cli.scans import LABELS, write_site
+
+from fedward_cli.automatic import configure_job, sourceless_spec
+from fedward_cli.errors import InputError
+from fedward_cli.job_file import load_job
+from fedward_cli.local.folder import Folder, begin
+from fedward_cli.local.site_data import survey_sites
+from fedward_cli.plan import notes
+from fedward_protocol.plan import Training
+
+
+def start(tmp_path, *overrides):
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    job = load_job(None, overrides, {"north": tmp_path / "north"}, spec=sourceless_spec(folder.out))
+    return begin(folder, configure_job(job, print, folder.out))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_a_saved_job_is_explicit_and_keeps_what_the_user_set(encoding, tmp_path, command):
+    site = write_site(tmp_path / "north", encoding=encoding)
+
+    command("run", site, "--rounds=7", "--set=training.batchSize=1", "--save", tmp_path / "job.yaml")
+
+    plan = load_job(tmp_path / "job.yaml").plan()
+    assert (plan.rounds.count, plan.training.batch_size, plan.training.patch) == (7, 1, (16, 16, 16))
+    assert {each.region: each.value for each in plan.data.label_values} == LABELS
+    assert str(tmp_path) not in (tmp_path / "job.yaml").read_text()
+
+
+def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, documents):
+    site = write_site(tmp_path / "north")
+    for effort in ("quick", "full"):
+        command("run", site, "--effort", effort, "--save", tmp_path / effort)
+    assert load_job(tmp_path / "quick").plan().rounds.count < load_job(tmp_path / "full").plan().rounds.count
+    assert "model.auto" in command("plan", documents.path, "--effort=full", code=2).err
+
+
+def test_a_resumed_run_keeps_its_plan_although_the_data_have_changed(tmp_path):
+    write_site(tmp_path / "north")
+    first = start(tmp_path)
+    write_site(tmp_path / "north", spacing=(2, 2, 2))
+
+    second = start(tmp_path, "backoffLimit=9")
+
+    assert (second.number, second.plan.digest()) == (2, first.plan.digest())
+    with pytest.raises(InputError, match=r"training\.batchSize: was \d+, is 13"):
+        start(tmp_path, "training.batchSize=13")
+
+
+def test_a_site_without_data_is_named(tmp_path, command):
+    (tmp_path / "empty").mkdir()
+    output = command("plan", write_site(tmp_path / "north"), f"--site=south={tmp_path / 'empty'}", code=2)
+    assert "south: DatasetEmpty" in output.err
+
+
+def test_an_automatic_job_for_a_hub_is_left_to_the_hub(good, write, command):
+    path = write(good.split("---")[0].replace("network: {name: UNet}", "auto: {}"))
+    assert "auto: {}" in command("plan", path).out
+
+
+def test_different_spacings_are_reported_unless_the_job_resamples(tmp_path):
+    write_site(tmp_path / "north")
+    write_site(tmp_path / "south", spacing=(1, 1, 5))
+
+    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
+
+    assert [each.warning.code for each in found.unsolved(Training())] == ["SpacingDiffers"]
+    assert found.unsolved(Training(spacing=(1, 1, 1))) == []
+
+
+def test_a_note_names_the_limit_that_all_scores_need(documents):
+    regions = [f"data.regions.organ{number}=[organ{number}]" for number in range(117)]
+    (note,) = notes(load_job(documents.path, regions))
+    assert note.endswith("set evaluation.maxMetrics to 236")
+    assert notes(load_job(documents.path, [*regions, "evaluation.maxMetrics=236"])) == []

@@ -1,0 +1,57 @@
+"""How a local run uses the machine, and how long it takes."""
+
+import os
+import shutil
+
+import pytest
+
+from fedward_cli.local.folder import Folder, begin
+from fedward_cli.local.machine import Gpu, cores, disk_shortage, share_gpus
+from fedward_cli.local.processes import Addresses, Commands
+from fedward_cli.progress import Progress, SiteProgress
+from fedward_cli.view import Lines
+
+
+def test_sites_take_turns_on_the_allowed_gpus():
+    cards = [Gpu(name, 2**33) for name in "2356"]
+    assert share_gpus(cards[:2], "abc") == {"a": "2,3", "b": "3,2", "c": "2,3"}
+    assert share_gpus(cards, "ab", processes=2) == {"a": "2,3,5,6", "b": "5,6,2,3"}
+    assert share_gpus([], "ab") == {}
+
+
+def test_the_first_model_is_created_without_a_gpu(tmp_path, documents):
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    commands = Commands(folder, begin(folder, documents), Addresses("", {}, {}))
+    assert commands.initialise().environment["CUDA_VISIBLE_DEVICES"] == ""
+
+
+@pytest.mark.skipif(not hasattr(os, "sched_setaffinity"), reason="needs Linux")
+def test_only_allowed_cores_count():
+    allowed = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(allowed)})
+    try:
+        assert cores() == 1
+    finally:
+        os.sched_setaffinity(0, allowed)
+
+
+def test_a_disk_without_room_for_an_update_is_full(tmp_path):
+    assert disk_shortage(tmp_path, 1000) is None
+    assert f"{tmp_path} is full" in disk_shortage(tmp_path, shutil.disk_usage(tmp_path).free)
+
+
+def test_the_remaining_time_follows_the_slowest_site_and_leaves_out_loading():
+    lines = []
+    view = Lines(lines.append, iter([0, 5000, 5300, 5540]).__next__)  # ten minutes a round
+    for number, fraction in ((11, 0), (11, 0.1), (11, 0.6), (12, 0)):
+        sites = (SiteProgress("slow", "Training", stage="train", fraction=fraction), SiteProgress("fast", "Submitted"))
+        view.show(Progress("job", "Training", "", number, 20, "dice", None, sites))
+    endings = [line.rpartition(", ")[2] for line in lines]
+    assert endings == ["2 of 2 sites", "about 1 h 34 min left", "about 1 h 30 min left"]
+
+
+def test_control_characters_do_not_reach_the_terminal():
+    lines = []
+    Lines(lines.append).say("\x1b[31mred\x1b[0m\x07\r\nnext")
+    assert lines[0].partition(" ")[2] == "red\nnext"

@@ -1,0 +1,70 @@
+"""The commands that each extra promises, with only its locked packages. `make installs` tests real installations."""
+
+import functools
+import importlib.metadata
+import os
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+from packaging.utils import canonicalize_name
+from tests.releases import FEDWARD, ROOT
+from tests.unit.cli import runs
+from tests.unit.cli.scans import write_site
+from tests.unit.project.test_requirements import locked
+
+distributions = functools.cache(importlib.metadata.packages_distributions)
+
+
+@pytest.fixture
+def fedward(tmp_path):
+    """Run the command; it and its child processes cannot import what the extras do not install."""
+
+    def run(extras, *arguments, code=0):
+        allowed = {canonicalize_name(name) for extra in extras.split(",") for name in locked(extra)} | {"fedward"}
+        others = [name for name, found in distributions().items() if allowed.isdisjoint(map(canonicalize_name, found))]
+        (tmp_path / "sitecustomize.py").write_text(f"import sys; sys.modules.update(dict.fromkeys({others!r}))")
+        environment = os.environ | {"PYTHONPATH": str(tmp_path), "PATH": ""}
+        done = subprocess.run([*FEDWARD, *arguments], env=environment, cwd=tmp_path, capture_output=True, text=True)
+        assert done.returncode == code, done.stderr
+        return done
+
+    return run
+
+
+def test_cli_checks_plans_saves_and_reports(fedward, tmp_path):
+    site = write_site(tmp_path / "north")
+    fedward("cli", "data", "check", "north")
+    fedward("cli", "run", site, "--save", "job.yaml")
+    fedward("cli", "report", runs.write(tmp_path / "out", runs.result()))
+
+    planned = fedward("cli", "plan", site)
+
+    choices = {each["field"]: each for each in yaml.safe_load(planned.stdout)["choices"]}
+    assert choices["training.patch"]["value"] == [16, 16, 16]
+    assert all(each["reason"] for each in choices.values())
+    assert "the model was not checked: training needs torch" in planned.stderr
+
+
+@pytest.mark.parametrize("words", ["approve", "invite north", "doctor", "watch job", "report job"])
+def test_commands_for_clusters_need_only_cli_and_kubectl(words, fedward):
+    assert "needs kubectl" in fedward("cli", *words.split(), code=2).stderr
+
+
+@pytest.mark.parametrize(
+    ("installed", "words", "missing"),
+    [("gateway", "--help", "cli"), ("cli", "run --site north=.", "node"), ("cli", "phantom data", "phantom")],
+)
+def test_a_missing_extra_gives_one_line_before_anything_starts(installed, words, missing, fedward, tmp_path):
+    done = fedward(installed, *words.split(), code=2 if installed == "cli" else 1)
+
+    (line,) = done.stderr.splitlines()
+    assert Path(shlex.split(line)[-1]) == Path(f"{ROOT}[{missing}]")
+    assert not (tmp_path / "runs").exists()
+
+
+@pytest.mark.torch
+def test_cli_and_node_create_a_model(fedward, tmp_path):
+    assert "not checked" not in fedward("cli,node", "plan", write_site(tmp_path / "north")).stderr
