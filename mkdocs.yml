@@ -11,6 +11,7 @@ nav:
   - Researchers:
       - Training programs: training-programs.md
       - Jobs: researcher.md
+      - Automatic configuration: configuration.md
       - Data: data.md
       - Predict: predict.md
       - Check and split data: data-check.md
