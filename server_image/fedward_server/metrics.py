@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 PREFIX = "fedward_aggregator_"
 SECONDS = (1, 3, 10, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14_400, 28_800)
 """A stage of a small job takes seconds, a round of a large one hours."""
+SITE_STATES = ("Absent", "Attending", "Training", "Submitted", "Lost", "Failed")
 SITE_STAGES = ("fetch", "evaluate", "train", "filter", "submit")
 
 _SITE = ("site",)
@@ -42,12 +43,14 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "round": ("The open round, or the last one once all are closed; 0 before the first", ()),
     "rounds": ("Rounds that the job asks for", ()),
     "state": ("1 for the state that the job is in, 0 for the others", ("state",)),
+    "round_opened_timestamp_seconds": ("When the open round or the final evaluation began; otherwise absent", ()),
     "round_deadline_timestamp_seconds": (
         "When the open round's deadline ends, the grace after it not counted; absent while no round is open",
         (),
     ),
     "updates_arrived": ("Updates that have arrived in the open round", ()),
     "quorum": ("Updates that may close a round", ()),
+    "sites": ("Sites by state", ("state",)),
     "metric": ("Mean over the cases of all sites, of the last model that a whole round evaluated", ("metric",)),
     "best_score": (
         "Mean over the cases of all sites, of the best model so far, by the metric that it is chosen by; absent before "
@@ -68,6 +71,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "site_samples": ("Training cases, by the site's own count", _SITE),
     "site_skipped_cases": ("Cases that the site could not read and left out", _SITE),
     "site_metric": ("Mean over the site's cases, of its last evaluation in a closed round", ("site", "metric")),
+    "site_metric_round": ("Round of the model that the site's metrics are of; 0 is the first model", _SITE),
     "site_train_loss": ("Mean loss over the steps of the site's last counted round; absent if unknown", _SITE),
     "site_weight": ("The site's share in the last aggregate, 0 to 1; 0 while it was not in it", _SITE),
     "site_stage_seconds": ("Duration of a stage in the site's last counted round", ("site", "stage")),
@@ -110,6 +114,8 @@ def _job_samples(job: Job) -> Iterator[Sample]:
     yield "rounds", (), plan.rounds.count
     for phase in Phase:
         yield "state", (phase.value,), phase is state.phase
+    if state.phase in (Phase.TRAINING, Phase.AGGREGATING, Phase.EVALUATING):
+        yield "round_opened_timestamp_seconds", (), state.opened_at
     if state.phase is Phase.TRAINING:
         yield "round_deadline_timestamp_seconds", (), state.opened_at + plan.rounds.deadline_s
     yield "updates_arrived", (), len(state.arrivals)
@@ -119,8 +125,11 @@ def _job_samples(job: Job) -> Iterator[Sample]:
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
         yield "best_score", (plan.evaluation.metric,), state.best_score
-    for name in plan.sites:
-        yield "site_state", (name, site_state(state, job.connections, name)), 1
+    states = [site_state(state, job.connections, name) for name in plan.sites]
+    for each in SITE_STATES:
+        yield "sites", (each,), states.count(each)
+    for name, current in zip(plan.sites, states, strict=True):
+        yield "site_state", (name, current), 1
         yield from _connection_samples(name, job.connections.of(name))
         yield from _site_samples(name, state)
 
@@ -145,6 +154,8 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
     if site.cases is not None:
         yield "site_samples", (name,), site.cases.training
         yield "site_skipped_cases", (name,), site.cases.skipped
+    if site.metrics:
+        yield "site_metric_round", (name,), site.evaluated_round
     for metric, mean in site.metrics.items():
         if mean.count and metric in state.metric_names:
             yield "site_metric", (name, metric), mean.sum / mean.count

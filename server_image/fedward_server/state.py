@@ -48,6 +48,8 @@ class Site:
     """In the last aggregated round that included it."""
     receipt: tuple[int, int, bytes] | None = None
     """(attempt, round, digest) of its last update, so that a lost receipt can be given again."""
+    evaluated_round: int = 0
+    """Round of the model that `metrics` are of."""
 
     @property
     def reason_gone(self) -> Reason | None:
@@ -326,7 +328,7 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ma
     """
     for name, metrics in reports.items():
         if metrics and model is not None:
-            state = _with_site(state, name, replace(state.sites[name], metrics=metrics))
+            state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
     scores = {}
     for name in sorted(state.metric_names):
         means = [report[name] for report in reports.values() if name in report]

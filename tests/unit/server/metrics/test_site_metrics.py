@@ -168,3 +168,12 @@ def test_throughput_that_a_hospital_does_not_export_is_absent():
     job.connections.of("east").progress = pb.Progress(round=1, throughput=pb.Throughput(cases_per_second=1.5))
     job.connections.of("north").progress = pb.Progress(round=1, throughput=pb.Throughput(cases=7))
     assert [job.sample("site_cases_per_second", site=site) for site in ("east", "north")] == [1.5, None]
+
+
+def test_a_sites_metrics_come_with_the_round_of_their_model():
+    job = SimulatedJob(rounds=5).start()
+    for metrics in ({"dice": (3.0, 10)}, {"dice": (4.0, 10)}, {}):
+        job.submit("east", metrics)
+        job.close()
+    assert job.sample("site_metric_round", site="east") == 1
+    assert job.sample("site_metric_round", site="north") is None
