@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from fedward_protocol.labels import label_name
+
+
+def matching_labels(names: Sequence[str], declared: Collection[str]) -> set[str]:
+    """Return the labels of a data set that these names stand for: the same name, or else its synonyms."""
+    others = {label_name(name) for name in names if name not in declared}
+    return {label for label in declared if label in names or label_name(label) in others}
 
 
 def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int]) -> dict[str, int]:
@@ -20,8 +26,8 @@ def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int
     declared = list(labels.values())
     positions = {}
     for region, names in regions.items():
-        wanted = set(map(label_name, names))
-        positions[region] = [index for index, name in enumerate(labels) if label_name(name) in wanted]
+        wanted = matching_labels(names, labels)
+        positions[region] = [index for index, name in enumerate(labels) if name in wanted]
 
     def depth(region: str) -> tuple[int, int, str]:
         return -len(positions[region]), positions[region][0], region

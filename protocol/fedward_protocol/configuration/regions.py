@@ -11,6 +11,7 @@ from typing import Any
 
 from fedward_protocol.configuration.draft import ConfigurationError, Draft, show_names
 from fedward_protocol.configuration.pool import Pool
+from fedward_protocol.label_values import matching_labels, paint_regions
 from fedward_protocol.labels import label_name
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.statistics import LabelStatistics, Statistics
@@ -32,10 +33,8 @@ def choose_regions(draft: Draft, pool: Pool) -> int:
     else:
         regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
         _check_labels(regions, pool)
-        members = {region: _find(names, pool.largest_site) for region, names in regions.items()}
-        values = _label_values(members, pool.largest_site)
-        uses = Counter(label.name for labels in members.values() for label in labels)
-        share_labels = max(uses.values()) > 1
+        values = paint_regions(regions, {label.name: label.value for label in pool.largest_site.labels})
+        share_labels = any(_share_labels(regions, site) for site in pool.sites.values())
 
     painted: list[dict[str, Any]] = [{"region": region, "value": value} for region, value in values.items()]
     painted = draft.choose("data.labelValues", painted, f"as in the label maps of {next(iter(pool.sites))}")
@@ -69,11 +68,22 @@ def _declared(pool: Pool) -> Regions:
     if not drawn:
         raise ConfigurationError('no site has drawn a label; list them under "labels" in dataset.json')
     _check_labels({"all": sorted(drawn)}, pool)
-    synonyms: dict[str, list[LabelStatistics]] = {}
-    for label in _find(sorted(drawn), pool.largest_site):
-        synonyms.setdefault(label_name(label.name), []).append(label)
-    names = _region_names([labels[0] for labels in synonyms.values()])
-    return {name: [label.name for label in labels] for name, labels in zip(names, synonyms.values(), strict=True)}
+    labels = _find(sorted(drawn), pool.largest_site)
+    everywhere = set.intersection(*({label.name for label in site.labels} for site in pool.sites.values()))
+    # Synonyms such as necrosis and non-enhancing tumour stay apart only if every site tells them apart.
+    merged = {label_name(name) for name in drawn - everywhere}
+    groups: dict[str, list[LabelStatistics]] = {}
+    for label in labels:
+        spelling = label_name(label.name)
+        groups.setdefault(spelling if spelling in merged else label.name, []).append(label)
+    names = _region_names([group[0] for group in groups.values()])
+    return {name: [label.name for label in group] for name, group in zip(names, groups.values(), strict=True)}
+
+
+def _share_labels(regions: Regions, site: Statistics) -> bool:
+    declared = {label.name for label in site.labels}
+    used = [label for names in regions.values() for label in matching_labels(names, declared)]
+    return len(set(used)) < len(used)
 
 
 def _check_labels(regions: Regions, pool: Pool) -> None:
@@ -113,25 +123,6 @@ def _ascii_name(label: LabelStatistics) -> str:
     if not name[:1].isalpha():
         name = f"label_{name or label.value}"
     return name[:_LONGEST_NAME]
-
-
-def _label_values(members: Mapping[str, Sequence[LabelStatistics]], site: Statistics) -> dict[str, int]:
-    """Return a value for each region in painting order: that of a label which no later region covers."""
-    position = {label.name: index for index, label in enumerate(site.labels)}
-
-    def depth(region: str) -> tuple[int, int, str]:
-        first = min(position[label.name] for label in members[region])
-        return -len(members[region]), first, region
-
-    declared = {label.value for label in site.labels}
-    spare = (value for value in itertools.count(1) if value not in declared)
-    covered: set[int] = set()
-    values = {}
-    for region in sorted(members, key=depth, reverse=True):
-        visible = {label.value for label in members[region]} - covered
-        values[region] = min(visible) if visible else next(spare)
-        covered |= visible
-    return dict(reversed(values.items()))
 
 
 def _brats_values(pool: Pool) -> dict[str, int]:
