@@ -22,6 +22,7 @@ nav:
       - Run a site: hospital-admin.md
       - One server without Kubernetes: one-server.md
       - GPUs: gpus.md
+      - Upgrade: upgrading.md
       - Images: images.md
       - Monitoring: monitoring.md
       - Alerts: alerts.md
