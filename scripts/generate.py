@@ -49,6 +49,7 @@ def metrics(folder: Path) -> None:
 
 
 def _registries() -> dict[str, CollectorRegistry]:
+    from fedward_cli.tracking.metrics import Metrics as TrackerMetrics
     from fedward_node.gateway.metrics import Metrics as GatewayMetrics
     from fedward_operator.metrics import Metrics as OperatorMetrics
     from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
@@ -72,6 +73,7 @@ def _registries() -> dict[str, CollectorRegistry]:
         "Gateway and its trainers": GatewayMetrics("north").registry,
         "Operator at the hub": OperatorMetrics("hub").registry,
         "Operator at a hospital": OperatorMetrics("site", "north").registry,
+        "Tracker, while it logs a job that has ended": TrackerMetrics(plan.job).registry,
     }
 
 

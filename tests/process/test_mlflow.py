@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 import subprocess
 import sys
@@ -11,14 +12,18 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from mlflow import MlflowClient
+import requests
+from mlflow import MlflowClient, MlflowException
+from mlflow.utils.rest_utils import verify_rest_response
+from tests.kube.control_plane import free_ports, listens
+from tests.kube.waiting import wait_until
 from tests.process.mlflow_proxy import FaultyProxy
 from tests.process.toy_federation import documents, federate
 from tests.unit.cli.tracked import SITES, write_rounds
 
 from fedward_cli.local.folder import Folder
 from fedward_cli.results import ModelRecord, Problem, Result, write_record
-from fedward_cli.tracking.mlflow_run import JOB_TAG, ROUND_TAG, RunLogger, TrackingError
+from fedward_cli.tracking.mlflow_run import JOB_TAG, ROUND_TAG, RunLogger, TrackingError, explain
 from fedward_cli.view import Lines
 
 pytestmark = pytest.mark.process
@@ -276,3 +281,28 @@ def test_a_job_completes_while_the_server_does_not_answer(tmp_path: Path, proxy:
     client = MlflowClient(proxy.address)
     (found,) = client.search_runs([client.get_experiment_by_name(tmp_path.name).experiment_id])
     assert (found.info.status, found.data.tags[ROUND_TAG]) == ("FINISHED", "3")
+
+
+def test_a_host_name_that_the_server_does_not_allow_is_not_blamed_on_credentials(server: str) -> None:
+    path = "/api/2.0/mlflow/experiments/get"
+    response = requests.get(server + path, headers={"Host": "mlflow.mlflow.svc:5000"}, timeout=60)
+    with pytest.raises(MlflowException) as refused:
+        verify_rest_response(response, path)
+    assert "--allowed-hosts" in explain(refused.value)
+
+
+def test_the_tracker_counts_failures_in_its_metrics(out: Path, proxy: FaultyProxy) -> None:
+    proxy.password = "ada:a secret"
+    end(out)
+    (out / "run/tracking.json").write_text(f'{{"mlflow": {{"uri": "{proxy.address}"}}}}')
+    (port,) = free_ports(1)
+    with subprocess.Popen(
+        [sys.executable, "-m", "fedward_cli.tracking", out, f"--metrics=127.0.0.1:{port}"]
+    ) as tracker:
+        wait_until("it serves metrics", lambda: listens(port))
+        wait_until(
+            "a failure is counted",
+            lambda: requests.get(f"http://127.0.0.1:{port}/metrics", timeout=60).text,
+            is_it=re.compile(r"fedward_tracker_failures_total{.*job_name=.*} [1-9]").search,
+        )
+        tracker.terminate()

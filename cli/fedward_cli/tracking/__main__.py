@@ -8,13 +8,16 @@ import os
 import signal
 import sys
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from fedward_cli.local.folder import Folder
 from fedward_cli.local.outcome import Ending, write_ended_job
 from fedward_cli.results import Problem
+from fedward_cli.tracking.metrics import Metrics
 from fedward_cli.tracking.track import SETTINGS, track
 from fedward_protocol.plan import Plan
+from fedward_protocol.probes import serve
 from fedward_server.export import reading
 
 
@@ -28,6 +31,7 @@ def main() -> int:
     )
     parser.add_argument("--plan", type=Path, help="the job's plan, with --collect")
     parser.add_argument("--status", type=json.loads, metavar="JSON", help="how the job ended, with --collect")
+    parser.add_argument("--metrics", metavar="HOST:PORT", help="serve Prometheus metrics while logging")
     chosen = parser.parse_args()
     if chosen.collect is not None:
         collect(chosen.collect, chosen.plan, chosen.status, Folder(chosen.folder))
@@ -35,7 +39,12 @@ def main() -> int:
     if chosen.credentials is not None:
         read_credentials(chosen.credentials)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # the first process of a container would ignore it
-    return 0 if track(chosen.folder, None, None, lambda line: print(line, flush=True)) else 1  # noqa: T201
+    say = partial(print, flush=True)
+    if chosen.metrics is None:
+        return 0 if track(chosen.folder, None, None, say) else 1
+    metrics = Metrics(Plan.parse(Folder(chosen.folder).plan.read_bytes()).job)
+    with serve(chosen.metrics, metrics.registry, lambda: None):
+        return 0 if track(chosen.folder, None, None, say, on_attempt=metrics.record) else 1
 
 
 def collect(volume: Path, plan_file: Path, status: dict[str, str], folder: Folder) -> None:

@@ -176,6 +176,8 @@ def _tags(result: Result) -> dict[str, str]:
 def explain(error: BaseException) -> str:
     """Return why a request failed and what to do, as the text of a TrackingError."""
     text = " ".join(str(error).split())
+    if "Invalid Host header" in text:  # also a 403
+        return "rejects the host name in its address: add that name, with its port, to `mlflow server --allowed-hosts`"
     if _UNAUTHORIZED.search(text):
         return (
             "rejects the credentials: set MLFLOW_TRACKING_USERNAME and MLFLOW_TRACKING_PASSWORD, or "

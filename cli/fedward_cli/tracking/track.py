@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
+from fedward_cli.installation import install_command
 from fedward_cli.local.folder import Folder, is_in_use
 from fedward_cli.results import parse
 from fedward_operator.api.job import MlflowTracking, Tracking
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 SETTINGS = "tracking.json"
 """Under `run/`: the job's `spec.tracking`."""
-NOT_INSTALLED = "logging to MLflow needs its client, which is not installed: pip install 'fedward[tracking]'"
+NOT_INSTALLED = f"logging to MLflow needs its client, which is not installed: {install_command('tracking')}"
 PATIENCE_S = 60.0
 """How long an unavailable server is retried after the run has ended."""
 POLL_S = 1.0
@@ -41,7 +42,15 @@ def is_installed() -> bool:
     return find_spec("mlflow") is not None
 
 
-def track(out: Path, uri: str | None, experiment: str | None, say: Callable[[str], None]) -> bool:
+def track(
+    out: Path,
+    uri: str | None,
+    experiment: str | None,
+    say: Callable[[str], None],
+    *,
+    on_attempt: Callable[[int, bool], None] = lambda *_: None,
+    on_end: Callable[[str | None, int], None] | None = None,
+) -> bool:
     """Log a run's folder until the run has ended and everything is logged.
 
     Args:
@@ -49,6 +58,8 @@ def track(out: Path, uri: str | None, experiment: str | None, say: Callable[[str
         uri: address of the MLflow server; defaults to the job's.
         experiment: defaults to the job's.
         say: called with progress messages.
+        on_attempt: called after each attempt with the last logged round, and whether the attempt succeeded.
+        on_end: called with the address of MLflow's run and the last logged round.
 
     Returns:
         Whether everything is logged. False if the server stayed unavailable for `PATIENCE_S` after the end of the run.
@@ -69,13 +80,21 @@ def track(out: Path, uri: str | None, experiment: str | None, say: Callable[[str
     from fedward_cli.tracking.mlflow_run import RunLogger
 
     logger, server = RunLogger(folder, settings.uri, settings.experiment), f"MLflow at {settings.uri}"
-    is_complete = _follow(logger, server, lambda: is_in_use(folder), say)
+    is_complete = _follow(logger, server, lambda: is_in_use(folder), say, on_attempt)
+    if on_end:
+        on_end(logger.address, logger.logged)
     missing = f"{server} has rounds 1 to {logger.logged}; the rest is missing"
     say(f"logged to {logger.address}" if is_complete else missing)
     return is_complete
 
 
-def _follow(logger: RunLogger, server: str, is_running: Callable[[], bool], say: Callable[[str], None]) -> bool:
+def _follow(
+    logger: RunLogger,
+    server: str,
+    is_running: Callable[[], bool],
+    say: Callable[[str], None],
+    on_attempt: Callable[[int, bool], None],
+) -> bool:
     """Log a run while it is written, retrying an unavailable server; return whether everything is logged."""
     from fedward_cli.tracking.mlflow_run import TrackingError
 
@@ -87,6 +106,7 @@ def _follow(logger: RunLogger, server: str, is_running: Callable[[], bool], say:
         try:
             logger.update(is_over=ended_at is not None)
         except TrackingError as error:
+            on_attempt(logger.logged, False)
             if ended_at is not None and time.monotonic() - ended_at >= PATIENCE_S:
                 return False
             if str(error) != message:
@@ -94,6 +114,7 @@ def _follow(logger: RunLogger, server: str, is_running: Callable[[], bool], say:
                 say(f"{server} {message}; retrying")
             failures += 1
         else:
+            on_attempt(logger.logged, True)
             if message:
                 say(f"{server} is available again; rounds 1 to {logger.logged} are logged")
             if ended_at is not None:
