@@ -12,14 +12,18 @@ ingressProxy:
   service:
     # LoadBalancer, NodePort or ClusterIP.
     type: LoadBalancer
+    # Default: fedward-ingress-proxy. A load balancer gets a new address if this changes.
+    name: ""
+    # Port of the Service, if a firewall forwards to another one. Default: ingressProxy.port.
+    port: null
     # Port on each node. Default: chosen by Kubernetes.
     nodePort: null
     # The hospitals' addresses, as CIDRs. Other addresses cannot connect. Default: no restriction.
     loadBalancerSourceRanges: []
-    # Annotations for your load balancer.
+    # Annotations for your load balancer. On AWS it is internal, so that hospitals cannot reach it, unless you set
+    # service.beta.kubernetes.io/aws-load-balancer-scheme: internet-facing
     annotations: {}
-  # DNS server of this cluster, if it is not the Service kube-dns in kube-system, or OpenShift's: a DNS name, an IPv4
-  # address or [an IPv6 address].
+  # DNS server of this cluster: a DNS name, an IPv4 address or [an IPv6 address]. Default: the pod's own.
   resolver: ""
   resources:
     requests: {cpu: 50m, memory: 32Mi}
@@ -92,12 +96,9 @@ networkPolicy:
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
-  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift.
-  dns:
-    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}
-      podSelector: {matchLabels: {k8s-app: kube-dns}}
-    # NodeLocal DNSCache.
-    - ipBlock: {cidr: 169.254.0.0/16}
+  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift. Default: any address, at dnsPorts
+  # only, because clusters differ in where DNS answers. Pods that run a researcher's code never reach DNS.
+  dns: []
   # Ports that the pods of the DNS servers listen on.
   dnsPorts: [53]
   # Addresses and ports of the API server. To find them: kubectl get endpointslices kubernetes
@@ -111,6 +112,8 @@ monitoring:
   enabled: false
   # Labels that your Prometheus selects monitors and rules by, for example release: kube-prometheus-stack.
   labels: {}
+  # Address of the folder that contains docs/alerts.md, for the links in alerts. Released charts have a default.
+  runbookUrl: ""
 
 # Log jobs to MLflow.
 tracking:

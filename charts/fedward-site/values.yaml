@@ -39,7 +39,7 @@ gateway:
   # Volume for the privacy ledger and for updates in transfer. It stays when the chart is uninstalled.
   state:
     size: 50Gi
-    # Default: the cluster's default StorageClass. It cannot be changed later.
+    # Default: the cluster's default StorageClass. It cannot be changed later. Also the default for trainers' state.
     storageClass: ""
     # Existing PersistentVolumeClaim to use instead.
     existingClaim: ""
@@ -93,12 +93,9 @@ networkPolicy:
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
-  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift.
-  dns:
-    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}
-      podSelector: {matchLabels: {k8s-app: kube-dns}}
-    # NodeLocal DNSCache.
-    - ipBlock: {cidr: 169.254.0.0/16}
+  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift. Default: any address, at dnsPorts
+  # only, because clusters differ in where DNS answers. Pods that run a researcher's code never reach DNS.
+  dns: []
   # Ports that the pods of the DNS servers listen on.
   dnsPorts: [53]
   # Addresses and ports of the API server. To find them: kubectl get endpointslices kubernetes
@@ -117,6 +114,8 @@ monitoring:
   enabled: false
   # Labels that your Prometheus selects monitors and rules by, for example release: kube-prometheus-stack.
   labels: {}
+  # Address of the folder that contains docs/alerts.md, for the links in alerts. Released charts have a default.
+  runbookUrl: ""
 
 # Labels and annotations for all objects of this chart and all pods, including those that the operator creates.
 # Sidecars of Istio and Linkerd are kept out by default: a job with a sidecar would not end, and connections are encrypted

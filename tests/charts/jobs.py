@@ -17,6 +17,7 @@ from fedward_operator.main import _parser
 from fedward_operator.site import resources as site_resources
 from fedward_operator.site.admission import Admitted
 from fedward_operator.site.cache import PolicyView, SiteJobView, SiteSettings
+from fedward_protocol.plan import Data, JobIdentity, Model, Network, Plan, Rounds
 
 SCRAPERS = [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "monitoring"}}}]
 HUB = HubSettings(
@@ -34,6 +35,14 @@ _JOB = FederatedJobSpec.model_validate(
         "rounds": {"count": 1},
     }
 )
+_PLAN = Plan(
+    federation="fed.example.org",
+    job=JobIdentity(name="brain", namespace="research", uid="0123456789"),
+    sites=("north",),
+    model=Model(network=Network()),
+    data=Data(dataset="brats"),
+    rounds=Rounds(count=1, quorum=1, deadline_s=1, grace_s=0),
+)
 _ASKED = SiteJobSpec.model_validate(
     {
         "job": {"namespace": "research", "name": "brain", "uid": "0123456789"},
@@ -41,7 +50,7 @@ _ASKED = SiteJobSpec.model_validate(
         "federation": "fed.example.org",
         "attempt": 1,
         "aggregator": {"address": "fed.example.org:443", "serverName": "brain.research.fed.example.org"},
-        "plan": "{}",
+        "plan": _PLAN.canonical().decode(),
         "planDigest": "a" * 64,
         "dataset": "brats",
     }

@@ -52,10 +52,10 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
     if not (shutil.which("nginx") and MODULES.exists()):
         pytest.skip("no nginx with its stream module")
     folder, dns, (port, health) = tmp_path_factory.mktemp("proxy"), DnsServer(), free_ports(2)
-    manifests = render("hub", values={"ingressProxy": {"resolver": "127.0.0.1"}})
+    manifests = render("hub")
     text: str = of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
     for original, local in (
-        ("resolver 127.0.0.1 ", f"resolver 127.0.0.1:{dns.port} ipv6=off "),
+        (" valid=10s", f":{dns.port} ipv6=off valid=10s"),
         ("listen 8443 ", f"listen {port} "),
         ("listen 8081;", f"listen {health};"),
         ("pid /tmp/", f"pid {folder}/"),
@@ -67,6 +67,8 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
     (container,) = of_kind(manifests, "Deployment")["fedward-ingress-proxy"]["spec"]["template"]["spec"]["containers"]
     (script,) = container["args"]
     script = script.replace("/tmp/", f"{folder}/").replace("/etc/nginx/nginx.conf", f"{folder}/mounted.conf")
+    (folder / "resolv.conf").write_text("search svc.cluster.local\nnameserver 127.0.0.1\noptions ndots:5\n")
+    script = script.replace("/etc/resolv.conf", f"{folder}/resolv.conf")
     process = subprocess.Popen([*container["command"], script], stderr=subprocess.PIPE)
     try:
         wait_until("nginx listens", lambda: listens(port) or process.poll() is not None)
@@ -78,11 +80,9 @@ def proxy(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[int, DnsSe
         dns.close()
 
 
-def test_on_openshift_the_proxy_asks_its_dns_service() -> None:
-    config = of_kind(render("hub", values={"openshift": True}), "ConfigMap")["fedward-ingress-proxy"]["data"][
-        "nginx.conf"
-    ]
-    assert "resolver dns-default.openshift-dns.svc.cluster.local " in config
+def test_a_given_resolver_replaces_that_of_the_pod() -> None:
+    manifests = render("hub", values={"ingressProxy": {"resolver": "192.0.2.53"}})
+    assert "resolver 192.0.2.53 " in of_kind(manifests, "ConfigMap")["fedward-ingress-proxy"]["data"]["nginx.conf"]
 
 
 def test_the_proxy_listens_on_ipv4_and_where_it_exists_on_ipv6(proxy: tuple[int, DnsServer]) -> None:

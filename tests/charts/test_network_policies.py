@@ -23,6 +23,12 @@ pytestmark = [pytest.mark.charts, pytest.mark.skipif(tool("cyclonus") is None, r
 
 Peer = dict[str, Any]
 PORTS = (22, 53, 443, 3128, 5353, 6443, 8081, 8443, 9090)
+DNS = {
+    "dns": [
+        {"namespaceSelector": {}, "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}}},
+        {"ipBlock": {"cidr": "169.254.0.0/16"}},
+    ]
+}
 
 
 def pod(namespace: str, labels: Mapping[str, str]) -> Peer:
@@ -88,7 +94,7 @@ def pods_of(manifests: list[Manifest], namespace: str) -> dict[str, Peer]:
 @pytest.mark.parametrize(("case", "hub_port"), [("defaults", 443), ("everything", 3128)])
 def test_at_a_hospital_trainers_reach_only_the_gateway(case: str, hub_port: int, tmp_path: Path) -> None:
     narrow = {"apiServer": {"cidrs": ["192.0.2.10/32"], "ports": [6443]}, "hub": {"cidrs": ["198.51.100.9/32"]}}
-    manifests = render("site", case, {"networkPolicy": narrow})
+    manifests = render("site", case, {"networkPolicy": narrow | DNS})
     ours = pods_of(manifests, "fedward") | {
         "trainer": pod("fedward", jobs.labels(jobs.training("brain-1"))),
         "other-trainer": pod("fedward", jobs.labels(jobs.training("lung-1"))),
@@ -107,7 +113,7 @@ def test_at_a_hospital_trainers_reach_only_the_gateway(case: str, hub_port: int,
 
 
 def test_at_the_hub_aggregators_have_no_egress_and_only_the_proxy_accepts_all_peers(tmp_path: Path) -> None:
-    manifests = render("hub", "everything")
+    manifests = render("hub", "everything", {"networkPolicy": DNS})
     arguments = next(pod for name, pod in pod_templates(manifests) if "operator" in name)["spec"]["containers"][0][
         "args"
     ]
@@ -131,7 +137,7 @@ def test_at_the_hub_aggregators_have_no_egress_and_only_the_proxy_accepts_all_pe
         "hub-operator": "aggregator:8443 api-server:6443 dns:53 node-dns:53 other-aggregator:8443",
         "hub-check": "api-server:6443 dns:53 node-dns:53",
         "tracker": "dns:53 mlflow:443 node-dns:53",
-        "prometheus": "aggregator:9090 hub-operator:9090 ingress-proxy:8443 other-aggregator:9090",
+        "prometheus": "aggregator:9090 hub-operator:9090 ingress-proxy:8443 other-aggregator:9090 tracker:9090",
     }
 
 
@@ -155,11 +161,19 @@ def test_without_the_charts_policies_trainers_still_reach_only_the_gateway(tmp_p
 def test_dns_servers_are_reached_at_the_port_that_their_pods_listen_on(
     values: dict[str, Any], servers: str, tmp_path: Path
 ) -> None:
-    hub = {"networkPolicy": {"hub": {"cidrs": ["198.51.100.9/32"]}, **values.get("networkPolicy", {})}}
+    hub = {"networkPolicy": {"hub": {"cidrs": ["198.51.100.9/32"]}, **DNS, **values.get("networkPolicy", {})}}
     manifests = render("site", values=values | hub)
     gateway = {"gateway": pods_of(manifests, "fedward")["gateway"]}
     reached = allowed(gateway, list(of_kind(manifests, "NetworkPolicy").values()), tmp_path)["gateway"]
     assert reached.replace("foreign-proxy:8443 ", "") == servers
+
+
+def test_by_default_dns_may_answer_anywhere_but_not_to_trainers(tmp_path: Path) -> None:
+    manifests = render("site")
+    ours = pods_of(manifests, "fedward") | {"trainer": pod("fedward", jobs.labels(jobs.training("brain-1")))}
+    reached = allowed(ours, [*of_kind(manifests, "NetworkPolicy").values(), *jobs.network_policies()], tmp_path)
+    assert {f"{name}:53" for name in OTHERS} <= set(reached["gateway"].split())
+    assert reached["trainer"] == "gateway:8443"
 
 
 def test_the_api_server_may_run_on_a_node_which_cilium_does_not_match_by_address() -> None:

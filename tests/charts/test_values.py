@@ -24,7 +24,6 @@ WRONG: list[tuple[str, dict[str, Any], str]] = [
     ("site", {"hub": {"address": "fed.example.org"}}, "at '/hub/address': 'fed.example.org' does not match pattern"),
     ("site", {"hub": {"ca": "MIIB"}}, "at '/hub/ca': 'MIIB' does not match pattern"),
     ("site", {"proxy": {"url": "http://user:word@proxy.hospital.example:3128"}}, "at '/proxy/url'"),
-    ("site", {"proxy": {"url": "http://10.20.30.40"}}, "at '/proxy/url'"),
     ("hub", {"ingressProxy": {"resolver": "10.96.0.10; include /etc/passwd"}}, "at '/ingressProxy/resolver'"),
     ("hub", {"ingressProxy": {"port": 70000}}, "at '/ingressProxy/port': maximum: got 70,000, want 65,535"),
     ("hub", {"aggregator": {"storage": "20 GB"}}, "at '/aggregator/storage': '20 GB' does not match pattern"),

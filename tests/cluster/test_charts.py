@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
+from tests import releases
 from tests.charts import jobs
 from tests.charts.helm import (
     CHARTS,
@@ -464,3 +465,29 @@ def test_the_administrator_of_one_namespace_installs_upgrades_and_uninstalls(cli
 def test_monitoring_without_the_prometheus_operator_is_refused_with_a_hint(clinic: Cluster) -> None:
     with pytest.raises(HelmError, match=r"no Prometheus Operator; install it first, or set monitoring.enabled=false"):
         clinic.install(CHARTS["site"], "--set", "monitoring.enabled=true")
+
+
+@pytest.mark.usefixtures("_helm")
+def test_the_first_release_is_upgraded_with_its_values_and_keeps_its_public_service(tmp_path: Path) -> None:
+    tree = releases.unpacked("91788e6")
+    own = {"hub": "door.service.type=NodePort,door.service.nodePort=30443", "site": "crds.enabled=false"}
+    with control_plane(tmp_path, "first") as plane:
+        access = ("--kubeconfig", plane.admin_kubeconfig, "--namespace", NAMESPACE)
+        for part, chart in CHARTS.items():
+            values = ("--values", tree / f"tests/charts/values/{part}/defaults.yaml", "--set", own[part])
+            run("install", part, tree / "charts" / chart.name, "--create-namespace", *values, *access)
+        cluster = Cluster("hub", plane)
+        before = cluster.look("service", "fedward-door")
+
+        for part, chart in CHARTS.items():
+            assert "deprecated" in run("upgrade", part, chart, "--reuse-values", *access)
+        renamed = "domain=fed.example.org," + own["hub"].replace("door", "ingressProxy")
+        assert "deprecated" not in run("upgrade", "hub", CHARTS["hub"], "--reset-values", "--set", renamed, *access)
+
+        service = cluster.look("service", "fedward-door")
+        assert service["metadata"]["uid"] == before["metadata"]["uid"]
+        assert service["spec"]["ports"] == before["spec"]["ports"]
+        for name in ("fedward-hub-operator", "fedward-site-operator", "fedward-ingress-proxy"):
+            labels = cluster.look("deployment", name)["spec"]["template"]["metadata"]["labels"].items()
+            assert cluster.look("networkpolicy", name)["spec"]["podSelector"]["matchLabels"].items() <= labels
+        assert service["spec"]["selector"].items() <= labels

@@ -1,6 +1,6 @@
 {{/* The pod of `helm test`, which reads status conditions in its namespace; takes root, name and resources. */}}
 {{- define "fedward.check" -}}
-{{- $check := dict "root" .root "component" "check" "name" .name }}
+{{- $check := dict "root" .root "component" "check" "name" .name "settings" (pick .root.Values.operator "nodeSelector" "tolerations") }}
 {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation" }}
 apiVersion: v1
 kind: ServiceAccount
@@ -32,7 +32,7 @@ spec:
   activeDeadlineSeconds: 300
   serviceAccountName: {{ .name }}
   automountServiceAccountToken: true
-  {{- include "fedward.pod" .root | nindent 2 }}
+  {{- include "fedward.componentPod" $check | nindent 2 }}
   containers:
     - name: check
       {{- include "fedward.container" (dict "root" .root "image" "operator" "resources" .root.Values.operator.resources) | nindent 6 }}

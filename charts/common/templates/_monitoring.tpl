@@ -1,37 +1,62 @@
+{{/* Which monitoring objects to create, and their settings; takes the chart's context. */}}
+{{- define "fedward.monitoringParts" -}}
+{{- $values := .Values.monitoring | default dict }}
+{{- $parts := dict
+  "monitors" (pick $values "enabled" "labels")
+  "scrape" (dict "port" "metrics" "interval" "30s")
+  "rules" (pick $values "enabled" "labels" "runbookUrl")
+  "dashboards" (dict "enabled" $values.enabled "label" "grafana_dashboard" "labelValue" "1" "prefix" .Chart.Name) }}
+{{- include "fedward.deprecated.monitoring" (dict "root" . "parts" $parts) }}
+{{- toYaml $parts }}
+{{- end }}
+
 {{/*
 Objects for the Prometheus Operator and Grafana; takes the chart's context.
 The alert rules are the files in rules/, the dashboards those in dashboards/.
 */}}
 {{- define "fedward.monitoring" -}}
+{{- $parts := include "fedward.monitoringParts" . | fromYaml }}
+{{- $monitoring := dict "root" . "component" "monitoring" "name" .Chart.Name }}
+{{- if $parts.monitors.enabled }}
 {{- if and (not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/ServiceMonitor")) (include "fedward.isInstalled" .) }}
   {{- fail "monitoring.enabled: this cluster has no Prometheus Operator; install it first, or set monitoring.enabled=false" }}
 {{- end }}
-{{- $monitoring := dict "root" . "component" "monitoring" "name" .Chart.Name "labels" .Values.monitoring.labels }}
+---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata: {{- include "fedward.metadata" $monitoring | nindent 2 }}
+metadata: {{- include "fedward.metadata" (set $monitoring "labels" $parts.monitors.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ .Chart.Name }}
       app.kubernetes.io/instance: {{ .Release.Name }}
-  endpoints:
-    - {port: metrics, interval: 30s}
+  endpoints: {{- list $parts.scrape | toYaml | nindent 4 }}
+{{- end }}
+{{- if $parts.rules.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
-metadata: {{- include "fedward.metadata" $monitoring | nindent 2 }}
+metadata: {{- include "fedward.metadata" (set $monitoring "labels" $parts.rules.labels) | nindent 2 }}
 spec:
   groups:
     {{- range $path, $_ := .Files.Glob "rules/*.yaml" }}
-    {{- ($.Files.Get $path | fromYaml).groups | toYaml | nindent 4 }}
+    {{- $rules := $.Files.Get $path }}
+    {{- with $parts.rules.runbookUrl }}
+      {{- $rules = replace "runbook_url: " (printf "runbook_url: %s/" (trimSuffix "/" .)) $rules }}
     {{- end }}
+    {{- (fromYaml $rules).groups | toYaml | nindent 4 }}
+    {{- end }}
+{{- end }}
+{{- if $parts.dashboards.enabled }}
+{{- $settings := $parts.dashboards }}
+{{- $dashboard := dict "root" . "component" "monitoring" "namespace" $settings.namespace "labels" (dict $settings.label $settings.labelValue) "annotations" $settings.annotations }}
 {{- range $path, $_ := .Files.Glob "dashboards/*.json" }}
 ---
 apiVersion: v1
 kind: ConfigMap
-metadata: {{- include "fedward.metadata" (dict "root" $ "component" "monitoring" "name" (printf "%s-dashboard-%s" $.Chart.Name (base $path | trimSuffix ".json")) "labels" (dict "grafana_dashboard" "1")) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (set $dashboard "name" (printf "%s-dashboard-%s" $settings.prefix (base $path | trimSuffix ".json"))) | nindent 2 }}
 data:
   {{ base $path }}: | {{- $.Files.Get $path | trim | nindent 4 }}
+{{- end }}
 {{- end }}
 {{- end }}

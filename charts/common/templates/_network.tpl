@@ -12,12 +12,14 @@ spec:
 {{- end }}
 
 {{- define "fedward.toDNS" -}}
-- to: {{- toYaml .Values.networkPolicy.dns | nindent 4 }}
-  ports:
+- ports:
     {{- range .Values.networkPolicy.dnsPorts | default (list 53) }}
     - {protocol: UDP, port: {{ . }}}
     - {protocol: TCP, port: {{ . }}}
     {{- end }}
+  {{- with .Values.networkPolicy.dns }}
+  to: {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- if .Values.openshift }}
 - to:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: openshift-dns}}

@@ -5,21 +5,23 @@ Metadata, pods and roles. Each template takes a dict:
   name         the name of the object
   labels       further labels (optional)
   annotations  annotations (optional)
+  namespace    if not the release's (optional)
+  settings     the component's values, for its pods (optional)
   cluster      true if the object has no namespace (optional)
 */}}
 
 {{- define "fedward.selector" -}}
 app.kubernetes.io/name: {{ .root.Chart.Name }}
 app.kubernetes.io/instance: {{ .root.Release.Name }}
-app.kubernetes.io/component: {{ .component }}
+app.kubernetes.io/component: {{ include "fedward.deprecated.component" . | default .component }}
 {{- end }}
 
 {{- define "fedward.metadata" -}}
 name: {{ .name }}
 {{- if not .cluster }}
-namespace: {{ .root.Release.Namespace }}
+namespace: {{ .namespace | default .root.Release.Namespace }}
 {{- end }}
-{{ include "fedward.podMetadata" . }}
+{{ include "fedward.podMetadata" (omit . "settings") }}
 {{- end }}
 
 {{/*
@@ -34,6 +36,7 @@ annotations: {{- merge (dict) (.Values.commonAnnotations | default dict) (dict "
 {{/* Network policies select pods by fedward.io/component, so commonLabels must not override these labels. */}}
 {{- define "fedward.podMetadata" -}}
 {{- $common := include "fedward.commonMetadata" .root | fromYaml }}
+{{- with .settings }}{{ $common = mergeOverwrite $common (include "fedward.deprecated.podMetadata" . | fromYaml) }}{{ end }}
 {{- $labels := dict
   "fedward.io/component" .component
   "app.kubernetes.io/version" .root.Chart.AppVersion
@@ -63,6 +66,11 @@ tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
+{{/* The same for the pods of one component; takes root, component and settings. */}}
+{{- define "fedward.componentPod" -}}
+{{- merge (include "fedward.deprecated.scheduling" . | fromYaml) (include "fedward.pod" .root | fromYaml) | toYaml }}
+{{- end }}
+
 {{/* Image, security context and resources of a container; takes root, image (a key of images) and resources. */}}
 {{- define "fedward.container" -}}
 image: {{ include "fedward.image" . }}
@@ -84,7 +92,9 @@ resources: {{- toYaml .resources | nindent 2 }}
 
 {{- define "fedward.image" -}}
 {{- $image := index .root.Values.images .image -}}
-{{- with .root.Values.imageRegistry }}{{ trimSuffix "/" . }}/{{ end }}{{ $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}
+{{- $registry := include "fedward.deprecated.registry" . | default .root.Values.imageRegistry }}
+{{- $version := include "fedward.deprecated.digest" . | default (printf ":%s" ($image.tag | default .root.Chart.AppVersion)) }}
+{{- with $registry }}{{ trimSuffix "/" . }}/{{ end }}{{ $image.repository }}{{ $version }}
 {{- end }}
 
 {{- define "fedward.probes" -}}

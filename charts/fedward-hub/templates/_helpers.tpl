@@ -6,6 +6,14 @@
 {{ .Values.ingressProxy.host | default (include "fedward.domain" .) }}:{{ .Values.ingressProxy.port }}
 {{- end }}
 
+{{- define "fedward.serviceName" -}}
+{{ coalesce .Values.ingressProxy.service.name (include "fedward.deprecated.serviceName" .) "fedward-ingress-proxy" }}
+{{- end }}
+
+{{- define "fedward.servicePort" -}}
+{{ .Values.ingressProxy.service.port | default .Values.ingressProxy.port }}
+{{- end }}
+
 {{- define "fedward.authoritySecret" -}}
 {{ .Values.authority.existingSecret | default "fedward-authority" }}
 {{- end }}

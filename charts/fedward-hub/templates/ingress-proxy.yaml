@@ -1,4 +1,5 @@
-{{- $proxy := dict "root" . "component" "ingress-proxy" "name" "fedward-ingress-proxy" }}
+{{- include "fedward.deprecated.translate" . -}}
+{{- $proxy := dict "root" . "component" "ingress-proxy" "name" "fedward-ingress-proxy" "settings" .Values.ingressProxy }}
 {{- $config := tpl (.Files.Get "files/nginx.conf") . }}
 apiVersion: v1
 kind: ConfigMap
@@ -23,7 +24,7 @@ spec:
     spec:
       serviceAccountName: fedward-ingress-proxy
       automountServiceAccountToken: false
-      {{- include "fedward.pod" . | nindent 6 }}
+      {{- include "fedward.componentPod" $proxy | nindent 6 }}
       containers:
         - name: nginx
           {{- include "fedward.container" (dict "root" . "image" "ingressProxy" "resources" .Values.ingressProxy.resources) | nindent 10 }}
@@ -33,8 +34,12 @@ spec:
             # before it reads the configuration.
             - |
               [ ! -e /proc/net/if_inet6 ] || ipv6='s/listen \(.*\)/&\nlisten [::]:\1/'
-              sed "${ipv6:-}" /etc/nginx/nginx.conf >/tmp/nginx.conf
+              servers=$(awk '$1 == "nameserver" {printf($2 ~ /:/ ? " [%s]" : " %s", $2)}' /etc/resolv.conf)
+              sed -e "s/ NAMESERVERS/$servers/" -e "${ipv6:-}" /etc/nginx/nginx.conf >/tmp/nginx.conf
               exec nginx -e stderr -c /tmp/nginx.conf
+          {{- with include "fedward.deprecated.env" .Values.ingressProxy }}
+          env: {{- . | indent 12 }}
+          {{- end }}
           ports:
             - {name: tls, containerPort: 8443}
             - {name: health, containerPort: 8081}
@@ -57,7 +62,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata: {{- include "fedward.metadata" (merge (dict "annotations" .Values.ingressProxy.service.annotations) $proxy) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (merge (dict "name" (include "fedward.serviceName" .) "annotations" .Values.ingressProxy.service.annotations) $proxy) | nindent 2 }}
 spec:
   type: {{ .Values.ingressProxy.service.type }}
   {{- with .Values.ingressProxy.service.loadBalancerSourceRanges }}
@@ -66,7 +71,7 @@ spec:
   selector: {{- include "fedward.selector" $proxy | nindent 4 }}
   ports:
     - name: tls
-      port: {{ .Values.ingressProxy.port }}
+      port: {{ include "fedward.servicePort" . }}
       targetPort: tls
       {{- with .Values.ingressProxy.service.nodePort }}
       nodePort: {{ . }}

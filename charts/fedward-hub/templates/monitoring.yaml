@@ -1,19 +1,20 @@
-{{- if .Values.monitoring.enabled }}
 {{ include "fedward.monitoring" . }}
+{{- $parts := include "fedward.monitoringParts" . | fromYaml }}
+{{- if $parts.monitors.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: {{- include "fedward.metadata" (dict "root" . "component" "monitoring" "name" "fedward-aggregators" "labels" .Values.monitoring.labels) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (dict "root" . "component" "monitoring" "name" "fedward-aggregators" "labels" $parts.monitors.labels) | nindent 2 }}
 spec:
   selector:
-    matchLabels: {fedward.io/component: aggregator}
+    matchExpressions:
+      - {key: fedward.io/component, operator: In, values: [aggregator, tracker]}
   namespaceSelector: {any: true}
   # Anybody who may create pods can label them so. A pod may therefore only report jobs of its own namespace, and only
   # as many series as the largest job has (256 sites with 64 metrics).
   sampleLimit: 30000
   podMetricsEndpoints:
-    - port: metrics
-      interval: 30s
+    - {{- toYaml $parts.scrape | nindent 6 }}
       # With enforcedNamespaceLabel, Prometheus overwrites the label namespace.
       relabelings:
         - {sourceLabels: [__meta_kubernetes_namespace], targetLabel: pod_namespace}

@@ -1,4 +1,5 @@
-{{- $operator := dict "root" . "component" "hub-operator" "name" "fedward-hub-operator" }}
+{{- include "fedward.deprecated.translate" . -}}
+{{- $operator := dict "root" . "component" "hub-operator" "name" "fedward-hub-operator" "settings" .Values.operator }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "fedward.metadata" (merge (dict "name" "fedward-hub") $operator) | nindent 2 }}
@@ -16,7 +17,7 @@ spec:
     spec:
       serviceAccountName: fedward-hub
       automountServiceAccountToken: true
-      {{- include "fedward.pod" . | nindent 6 }}
+      {{- include "fedward.componentPod" $operator | nindent 6 }}
       containers:
         - name: operator
           {{- include "fedward.container" (dict "root" . "image" "operator" "resources" .Values.operator.resources) | nindent 10 }}
@@ -46,6 +47,7 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- include "fedward.deprecated.env" .Values.operator | indent 12 }}
           ports:
             - {name: metrics, containerPort: 9090}
           {{- include "fedward.probes" . | nindent 10 }}

@@ -21,26 +21,28 @@
   {{- end }}
 # Kubernetes inserts the address of the API server.
 - name: no_proxy
-  value: localhost,127.0.0.1,.svc,$(KUBERNETES_SERVICE_HOST)
+  value: {{ print "localhost,127.0.0.1,.svc,$(KUBERNETES_SERVICE_HOST)" (include "fedward.deprecated.noProxy" .) | quote }}
 {{- end }}
 {{- end }}
 
 {{/* The hub, or the hospital's proxy in front of it. */}}
 {{- define "fedward.toHub" -}}
-{{- $port := .Values.networkPolicy.hub.port }}
-{{- if not $port }}
+{{- $ports := include "fedward.deprecated.hubPorts" . | fromYamlArray | default (compact (list .Values.networkPolicy.hub.port)) }}
+{{- if not $ports }}
   {{- if .Values.proxy.existingSecret }}
     {{- fail "networkPolicy.hub.port: set the proxy's port, because its address is in a Secret" }}
   {{- end }}
   {{- $address := .Values.proxy.url | default (include "fedward.hubAddress" .) }}
-  {{- $port = regexFind "[0-9]+$" (trimSuffix "/" $address) | default "80" }}
+  {{- $ports = list (regexFind "[0-9]+$" (trimSuffix "/" $address)) }}
 {{- end -}}
 - to:
     {{- range .Values.networkPolicy.hub.cidrs }}
     - ipBlock: {cidr: {{ . | quote }}}
     {{- end }}
   ports:
-    - {protocol: TCP, port: {{ int $port }}}
+    {{- range $ports }}
+    - {protocol: TCP, port: {{ int . }}}
+    {{- end }}
 # A hub in the same cluster: network policies apply to the pods behind its Service.
 - to:
     - namespaceSelector: {}

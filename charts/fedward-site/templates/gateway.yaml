@@ -1,4 +1,5 @@
-{{- $gateway := dict "root" . "component" "gateway" "name" "fedward-gateway" }}
+{{- include "fedward.deprecated.translate" . -}}
+{{- $gateway := dict "root" . "component" "gateway" "name" "fedward-gateway" "settings" .Values.gateway }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "fedward.metadata" $gateway | nindent 2 }}
@@ -18,7 +19,7 @@ spec:
     spec:
       serviceAccountName: fedward-gateway
       automountServiceAccountToken: false
-      {{- include "fedward.pod" . | nindent 6 }}
+      {{- include "fedward.componentPod" $gateway | nindent 6 }}
       containers:
         - name: gateway
           {{- include "fedward.container" (dict "root" . "image" "gateway" "resources" .Values.gateway.resources) | nindent 10 }}
@@ -29,7 +30,7 @@ spec:
             - --operator-key=/operator/operator.pub
             - --listen=0.0.0.0:8443
             - --metrics=0.0.0.0:9090
-          {{- with include "fedward.proxyEnv" . }}
+          {{- with print (include "fedward.proxyEnv" .) (include "fedward.deprecated.env" .Values.gateway) }}
           env: {{- . | nindent 12 }}
           {{- end }}
           ports:
@@ -75,7 +76,7 @@ spec:
   {{- with .storageClass }}
   storageClassName: {{ . }}
   {{- end }}
-  resources: {requests: {storage: {{ .size }}}}
+  resources: {requests: {storage: {{ .size | quote }}}}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,1 @@
-{{- if .Values.monitoring.enabled }}
 {{ include "fedward.monitoring" . }}
-{{- end }}

@@ -1,4 +1,5 @@
-{{- $operator := dict "root" . "component" "site-operator" "name" "fedward-site-operator" }}
+{{- include "fedward.deprecated.translate" . -}}
+{{- $operator := dict "root" . "component" "site-operator" "name" "fedward-site-operator" "settings" .Values.operator }}
 {{- /* The operator reads the certificate authority only when it starts. */}}
 {{- $annotations := dict "prometheus.io/scrape" "true" "prometheus.io/port" "9090" "fedward.io/checksum" (sha256sum .Values.hub.ca) }}
 apiVersion: v1
@@ -18,7 +19,7 @@ spec:
     spec:
       serviceAccountName: fedward-site
       automountServiceAccountToken: true
-      {{- include "fedward.pod" . | nindent 6 }}
+      {{- include "fedward.componentPod" $operator | nindent 6 }}
       containers:
         - name: operator
           {{- include "fedward.container" (dict "root" . "image" "operator" "resources" .Values.operator.resources) | nindent 10 }}
@@ -33,12 +34,17 @@ spec:
             - --gateway=$$(FEDWARD_GATEWAY_SERVICE_HOST):8443
             - --hub={{ include "fedward.hubAddress" . }}
             - --hub-ca=/etc/fedward/hub/ca.crt
+            {{- include "fedward.deprecated.siteArguments" . | nindent 12 }}
             - --invitation=/etc/fedward/invitation/token
+            {{- with .Values.gateway.state.storageClass }}
+            - --storage-class={{ . }}
+            {{- end }}
             - --metrics=0.0.0.0:9090
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             {{- with include "fedward.proxyEnv" . }}{{ . | nindent 12 }}{{ end }}
+            {{- include "fedward.deprecated.env" .Values.operator | indent 12 }}
           ports:
             - {name: metrics, containerPort: 9090}
           {{- include "fedward.probes" . | nindent 10 }}

@@ -1,1 +1,2 @@
+{{- include "fedward.deprecated.translate" . -}}
 {{- include "fedward.check" (dict "root" . "name" "fedward-hub-check" "resources" "federatedjobs") }}

@@ -1,1 +1,2 @@
+{{- include "fedward.deprecated.translate" . -}}
 {{- include "fedward.check" (dict "root" . "name" "fedward-site-check" "resources" "sitejobs, sitepolicies") }}

@@ -1,0 +1,2 @@
+{{- include "fedward.deprecated.translate" . -}}
+{{- include "fedward.deprecated.hubObjects" . }}
