@@ -25,6 +25,24 @@ RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 USER 65532:65532
 ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.gateway"]
 
+# The trainer below, for GPUs before Turing and drivers before 580. The locked versions of torch and torchvision come
+# from PyTorch's index, so these two and NVIDIA's libraries are not checked against hashes.
+FROM base AS trainer-cuda12
+ARG TORCH_INDEX=https://download.pytorch.org/whl/cu126
+COPY scripts/requirements/node.txt /requirements.txt
+RUN awk '/^[a-z]/ {skip = /^(torch==|torchvision==|triton==|nvidia-|cuda-)/} !skip' /requirements.txt >/others.txt \
+    && pip install --no-cache-dir --no-deps --require-hashes -r /others.txt \
+    && pip install --no-cache-dir --index-url "$TORCH_INDEX" $(grep -oE '^torch(vision)?==[0-9.]+' /requirements.txt) \
+    && pip uninstall --yes triton \
+    && python3.11 -c 'import torch; assert torch.version.cuda.startswith("12."), torch.version.cuda'
+COPY --from=wheel /wheels /wheels
+RUN pip install --no-cache-dir --no-deps /wheels/*.whl
+ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64
+ENV TORCHDYNAMO_DISABLE=1 nnUNet_compile=false
+USER 65532:65532
+ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.trainer"]
+
 FROM base AS trainer
 COPY scripts/requirements/node.txt /requirements.txt
 # Triton compiles kernels at run time, which takes a C compiler that is not in the image.
@@ -33,5 +51,9 @@ COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 # Which of the driver's libraries NVIDIA's container runtime adds.
 ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
+# GKE mounts the driver here without registering it.
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64
+# Without Triton, torch.compile has to leave a model as it is.
+ENV TORCHDYNAMO_DISABLE=1 nnUNet_compile=false
 USER 65532:65532
 ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.trainer"]

@@ -6,6 +6,7 @@
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker. BASE_IMAGE names an image with Python 3.11 and pip to
 # build from. The default is python:3.11-slim, or an image made by mmdebstrap if no registry answers.
+# PLATFORM is that of the clusters, linux/amd64 by default. CUDA12=1 adds trainer-cuda12, for older GPUs and drivers.
 set -euo pipefail
 shopt -s inherit_errexit
 cd "$(dirname "$0")/.."
@@ -13,20 +14,24 @@ cd "$(dirname "$0")/.."
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/fedward/images
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
 images=(operator aggregator tracker ingress-proxy gateway trainer)
+[ -z "${CUDA12:-}" ] || images+=(trainer-cuda12)
 declare -A folders=(
   [operator]=operator [aggregator]=server_image [tracker]=server_image [ingress-proxy]=server_image
-  [gateway]=node_image [trainer]=node_image
+  [gateway]=node_image [trainer]=node_image [trainer-cuda12]=node_image
 )
+platform=(--platform "${PLATFORM:-linux/amd64}")
+[ "${platform[1]} $(uname -m)" != "linux/amd64 x86_64" ] || platform=()  # the builder's own
 
 if command -v buildah >/dev/null; then
   engine=buildah
   mounts=()  # Builds use this machine's certificates and pip settings, which do not become part of the image.
   for path in /etc/ssl/certs /etc/pip.conf; do [ ! -e $path ] || mounts+=(--volume "$path:$path:ro"); done
-  build() { buildah build --quiet --layers --isolation chroot "${mounts[@]}" "$@"; }
+  build() { buildah build --quiet --layers --isolation chroot "${platform[@]}" "${mounts[@]}" "$@"; }
   save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:$1"; }
 else
   engine=docker
-  build() { docker build --quiet "$@"; }
+  # With provenance, the archive would contain a nested index and not one manifest.
+  build() { docker build --quiet --provenance=false "${platform[@]}" "$@"; }
   save() { docker save --output "$2" "$1"; }
 fi
 
@@ -34,9 +39,13 @@ base_image() {
   local made=localhost/fedward-base:bookworm folder
   if [ -n "${BASE_IMAGE:-}" ]; then
     echo "$BASE_IMAGE"
-  elif $engine pull --quiet python:3.11-slim >/dev/null 2>&1; then
+  elif $engine pull --quiet "${platform[@]}" python:3.11-slim >/dev/null 2>&1; then
     echo python:3.11-slim
   else
+    if [ ${#platform[@]} != 0 ]; then
+      echo "error: python:3.11-slim cannot be pulled; set BASE_IMAGE to an image for ${platform[1]}" >&2
+      return 1
+    fi
     if ! $engine inspect --type image $made >/dev/null 2>&1; then
       folder=$(mktemp -d)
       mmdebstrap --quiet --variant=apt --include=ca-certificates,python3-pip,python-is-python3 \

@@ -5,6 +5,7 @@
 #
 # INVITATION and POLICY are values files of charts/fedward-site. CLAIM is a PersistentVolumeClaim that the policy names
 # and this script creates for the scans in FOLDER. See docs/one-server.md.
+# The trainer's image is chosen for the GPUs; TRAINER=trainer or TRAINER=trainer-cuda12 overrides that.
 set -euo pipefail
 shopt -s inherit_errexit nullglob
 bundle=$(cd "$(dirname "$0")/.." && pwd)
@@ -25,6 +26,31 @@ check_machine() {
   if grep -qs 0x10de /sys/bus/pci/devices/*/vendor; then
     nvidia-smi -L || fail "there is an NVIDIA GPU, but nvidia-smi fails: install the driver and restart"
     command -v nvidia-container-runtime || fail "there is an NVIDIA GPU: install the package nvidia-container-toolkit"
+  fi
+}
+
+# CUDA 13 needs driver 580 and compute capability 7.5. The CUDA 12 build needs driver 525 and covers 5.0 to 9.0.
+choose_trainer() {
+  local gpus driver capability fits_13=true fits_12=true
+  local otherwise="To train on the CPU, run this with TRAINER=trainer"
+  if command -v nvidia-smi >/dev/null; then
+    gpus=$(nvidia-smi --query-gpu=driver_version,compute_cap --format=csv,noheader) ||
+      fail "nvidia-smi cannot list the GPUs: install driver 580 and restart. $otherwise"
+    while IFS=', ' read -r driver capability; do
+      driver=${driver%%.*}
+      capability=${capability/./}
+      ((driver >= 580 && capability >= 75)) || fits_13=false
+      ((driver >= 525 && capability >= 50 && capability <= 90)) || fits_12=false
+    done <<<"$gpus"
+  fi
+  if $fits_13; then
+    echo trainer
+  elif ! $fits_12; then
+    fail "no trainer image fits this driver and compute capability ($gpus): see docs/gpus.md. $otherwise"
+  elif [ -f "$bundle/trainer-cuda12.tar" ]; then
+    echo trainer-cuda12
+  else
+    fail "this driver and compute capability ($gpus) need CUDA 12: get a bundle from 'make bundle CUDA12=1'. $otherwise"
   fi
 }
 
@@ -52,7 +78,7 @@ import_images() {
   for image in $(k3s ctr images list -q 'name~=^localhost/fedward-'); do
     k3s ctr images label "$image" io.cri-containerd.pinned= >/dev/null  # of earlier versions
   done
-  for name in operator gateway trainer; do
+  for name in operator gateway "$trainer"; do
     image=localhost/fedward-$name:$(sed -n 's/^appVersion: "\?\([^"]*\)"\?/\1/p' "$bundle/charts/fedward-site/Chart.yaml")
     k3s ctr images import "$bundle/$name.tar"
     # There is no registry to pull it from again if the kubelet removes it from a full disk.
@@ -89,6 +115,7 @@ EOF
 [ $# -ge 3 ] || fail "usage: $0 INVITATION POLICY CLAIM=FOLDER..."
 [ "$(id -u)" = 0 ] || fail "run this as root, with sudo"
 for file in "$1" "$2"; do [ -f "$file" ] || fail "there is no file $file"; done
+trainer=${TRAINER:-$(choose_trainer)}
 if ! systemctl cat k3s >/dev/null 2>&1; then
   check_machine
   install_k3s
@@ -104,6 +131,7 @@ EOF
 for volume in "${@:3}"; do create_volume "${volume%%=*}" "${volume#*=}"; done
 import_images
 helm upgrade --install fedward-site "$bundle/charts/fedward-site" --namespace $namespace \
+  --values <(echo "images: {trainer: {repository: fedward-$trainer}}") \
   --values "$1" --values "$2" --set imageRegistry=localhost
 k3s kubectl rollout status deployment --namespace $namespace --timeout 10m || true  # the test finds the reason
 helm test fedward-site --namespace $namespace --logs

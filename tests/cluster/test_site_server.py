@@ -43,6 +43,7 @@ def install(plane, tmp_path):
         # Simulated nodes have no logs.
         "helm": f'exec {helm()} --kubeconfig {plane.admin_kubeconfig} "${{@/--logs/--logs=false}}"',
         "systemctl": "exit 0",
+        "nvidia-smi": 'echo "$GPUS"',
     }
     for name, command in commands.items():
         (tmp_path / name).write_text(f"#!/bin/bash\n{command}\n")
@@ -50,11 +51,11 @@ def install(plane, tmp_path):
     policy = {"datasets": [{"name": "brats", "volume": {"persistentVolumeClaim": {"claimName": "scans"}}}]}
     (tmp_path / "data.yaml").write_text(json.dumps({"policy": policy}))
 
-    def start(folder):
+    def start(folder, gpus="580.65.06, 7.5"):
         files = [VALUES / "site/defaults.yaml", tmp_path / "data.yaml", f"scans={folder}"]
         return subprocess.Popen(
             [ROOT / "scripts/site_server.sh", *files],
-            env={"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path)},
+            env={"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path), "GPUS": gpus},
             stderr=subprocess.PIPE,
             text=True,
         )
@@ -100,3 +101,18 @@ def test_scans_that_trainers_cannot_read_are_refused_by_name(install, tmp_path):
     _, errors = install(tmp_path / "scans").communicate(timeout=PATIENCE_S)
     assert "user and group 65532, which cannot read" in errors
     assert "case/t1.nii.gz" in errors
+
+
+@pytest.mark.parametrize(
+    ("gpus", "message"),
+    [
+        ("580.65.06, 8.0\n580.65.06, 7.0", "make bundle CUDA12=1"),
+        ("550.54.15, 8.0", "make bundle CUDA12=1"),
+        ("570.86.16, 12.0", "no trainer image fits"),
+        ("515.43.04, 7.5", "no trainer image fits"),
+    ],
+)
+def test_a_gpu_that_the_bundle_cannot_use_is_refused(install, tmp_path, gpus, message):
+    script = install(tmp_path, gpus)
+    assert message in script.communicate(timeout=PATIENCE_S)[1]
+    assert script.returncode == 1

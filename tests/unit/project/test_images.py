@@ -22,8 +22,13 @@ def test_images_run_as_the_user_that_the_charts_set(name):
 
 
 def test_the_script_builds_every_image():
-    (names,) = re.findall(r"^images=\((.*)\)$", (ROOT / "scripts/images.sh").read_text(), re.MULTILINE)
-    assert set(names.split()) == set(STAGES)
+    lists = re.findall(r"images\+?=\((.*)\)$", (ROOT / "scripts/images.sh").read_text(), re.MULTILINE)
+    assert set(" ".join(lists).split()) == set(STAGES)
+
+
+def test_both_trainer_images_differ_only_in_their_packages():
+    settings = re.compile(r"^(?:ENV|USER|ENTRYPOINT|COPY) .*$", re.MULTILINE)
+    assert settings.findall(STAGES["trainer-cuda12"]) == settings.findall(STAGES["trainer"])
 
 
 @pytest.mark.parametrize("chart", ["fedward-hub", "fedward-site"])
