@@ -3,6 +3,7 @@
 # (CycloneDX) of each image, and SHA256SUMS.
 #
 # Needs helm, and what scripts/images.sh needs. The charts pull images from IMAGE_REGISTRY unless told otherwise.
+# Their alerts link to RUNBOOK_URL/docs/alerts.md.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -19,6 +20,7 @@ hatchling build --target wheel --directory dist
 for chart in fedward-hub fedward-site; do
   cp -rL "charts/$chart" "$work"
   sed -i "s|^imageRegistry: \"\"|imageRegistry: \"${IMAGE_REGISTRY:-}\"|" "$work/$chart/values.yaml"
+  sed -i "s|^  runbookUrl: \"\"|  runbookUrl: \"${RUNBOOK_URL:-}\"|" "$work/$chart/values.yaml"
   helm package --destination dist "$work/$chart"
 done
 
@@ -37,5 +39,6 @@ while read -r _ archive; do
 done <"$work/images"
 
 cd dist
-find . -type f -printf '%P\n' | sort | xargs sha256sum >"$work/SHA256SUMS"
+# The images go to a registry and not into the release; images.txt has their digests.
+find . -maxdepth 1 -type f -printf '%P\n' | sort | xargs sha256sum >"$work/SHA256SUMS"
 mv "$work/SHA256SUMS" .

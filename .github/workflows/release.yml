@@ -5,7 +5,11 @@ on:
     tags: ["v*"]
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   release:
+    needs: test
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -21,7 +25,8 @@ jobs:
           grep -x "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
           sudo rm -rf /usr/local/lib/android /usr/share/dotnet  # the trainer image takes the room
-          sudo IMAGE_REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" make release
+          sudo IMAGE_REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" \
+            RUNBOOK_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" make release
       - name: Publish images and charts
         run: |
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"${{ github.token }}"
@@ -30,6 +35,15 @@ jobs:
               "docker://$REGISTRY/fedward-$(basename "$archive" .tar):${GITHUB_REF_NAME#v}"
           done
           for chart in dist/*.tgz; do helm push "$chart" "oci://$REGISTRY"; done
+      - name: Check that hospitals can pull them
+        run: |
+          for name in $(basename -s .tar dist/images/*.tar) hub site; do
+            skopeo inspect --raw --no-creds "docker://$REGISTRY/fedward-$name:${GITHUB_REF_NAME#v}" >/dev/null || {
+              echo "::error::New packages are private. Make fedward-$name public in its settings, and run this job again."
+              private=1
+            }
+          done
+          [ -z "$private" ]
       - name: Publish the wheel
         run: |
           python3 -m venv ~/uv
