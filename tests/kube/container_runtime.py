@@ -75,8 +75,8 @@ class ContainerRuntime:
         self._process.wait_until(lambda: self._ctr("version").returncode == 0)
         self.end_containers()  # of a run that ended before it could
 
-    def load(self, archives: Iterable[Path]) -> None:
-        """Have the images of these archives, and no others.
+    def load(self, archives: Iterable[Path], *, keep_others: bool = False) -> None:
+        """Have the images of these archives, and by default no others.
 
         Raises:
             RuntimeError: an archive cannot be loaded.
@@ -87,7 +87,8 @@ class ContainerRuntime:
             name, _, digest, *_ = line.split()
             there[name] = digest
         for name in there.keys() - {name for name, _ in wanted.values()}:
-            self._ctr("images", "delete", "--sync", name)
+            if not keep_others:
+                self._ctr("images", "delete", "--sync", name)
         for archive, (name, digest) in wanted.items():
             if there.get(name) == digest:
                 continue

@@ -1,0 +1,122 @@
+"""Upgrade the previous release during a job: first the hub, then one of two sites. Run it with `make upgrade`."""
+
+import json
+import os
+import shutil
+import sqlite3
+import subprocess
+import tempfile
+import tomllib
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from tests import releases
+from tests.e2e import installation
+from tests.e2e.installation import RESEARCH, ROOT, ended, pods, volume
+from tests.kube.waiting import wait_until
+
+pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
+
+RELEASE, OLD = "6f818f8", "0.1.0"
+NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+SITES = ("north", "west")
+AT_SITE = ("operator", "gateway", "trainer")
+AT_HUB = (*AT_SITE, "aggregator", "ingress-proxy")
+
+
+def released_images(folder):
+    """Build the release's code with its own Dockerfiles. Today's locks save downloading torch a second time."""
+    tree = shutil.copytree(releases.unpacked(RELEASE), folder / RELEASE, symlinks=True)
+    shutil.copytree(ROOT / "scripts/requirements", tree / "scripts/requirements", dirs_exist_ok=True)
+    cache = releases.unpacked(RELEASE).with_name(f"{RELEASE}-cache")
+    environment = os.environ | {"XDG_CACHE_HOME": str(cache)}
+    subprocess.run(["bash", tree / "scripts/images.sh", *AT_HUB], env=environment, check=True)
+    return {name: cache / f"fedward/images/{name}.tar" for name in AT_HUB}
+
+
+@pytest.fixture
+def released(bare, tmp_path):
+    """A hub and two sites, installed with the release's charts, images and command."""
+    images = released_images(tmp_path)
+    for cluster, names in ((bare.hub, AT_HUB), (bare.hospital, AT_SITE)):
+        cluster.machine.runtime.load([images[name] for name in names], keep_others=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(installation, "ROOT", releases.unpacked(RELEASE))
+        patch.setenv("PYTHONPATH", releases.environment(RELEASE)["PYTHONPATH"])
+        bare.install_hub()
+        for name in SITES:
+            bare.install_site(name, bare.invite(name))
+    bare.hub.kubectl("create", "namespace", RESEARCH)
+    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
+    bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
+    return bare
+
+
+def job(name, rounds):
+    spec = {
+        "model": {"script": {"configMap": "code", "entry": "pausing_program.py"}},
+        "data": {"dataset": "brats"},
+        "sites": {"names": list(SITES)},
+        "rounds": {"count": rounds, "quorum": 2, "minSites": 2, "deadline": "60m"},
+        "privacy": {"filters": [{"name": "gaussianNoise", "maxNorm": 1.0, "multiplier": 12}]},
+    }
+    metadata = {"name": name, "namespace": RESEARCH}
+    return {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+
+
+def charges(site):
+    """Read the ledger from a copy, so that no file of root's appears in the gateway's volume."""
+    with tempfile.TemporaryDirectory() as folder:
+        for file in volume(site.cluster, site.namespace, "fedward-gateway-state").glob("ledger.db*"):
+            shutil.copy(file, folder)
+        with closing(sqlite3.connect(Path(folder) / "ledger.db")) as ledger:
+            return dict(ledger.execute("SELECT id, gaussian FROM release WHERE gaussian > 0"))
+
+
+def verified_audit_log(federation, site):
+    folder = volume(site.cluster, site.namespace, "fedward-gateway-audit")
+    assert ": intact, " in federation.fedward(site.cluster, "audit", "verify", str(folder))
+    return b"".join(file.read_bytes() for file in sorted(folder.glob("*.jsonl")))
+
+
+def wait_for_version(cluster, namespace, component, version):
+    def versions():
+        return {pod["spec"]["containers"][0]["image"].rpartition(":")[2] for pod in pods(cluster, namespace, component)}
+
+    wait_until(f"the {component} in {namespace} has version {version}", versions, is_it=lambda seen: seen == {version})
+
+
+def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(released):
+    hub, north, west = released.hub, released.sites["north"], released.sites["west"]
+    pause = released.folder / "data/north/pause"
+    pause.touch()
+    hub.kubectl("apply", "-f", "-", manifest=job("during", 3))
+    before = released.wait_for_round("during", 2)
+    assert not ended(before), json.dumps(before)
+    wait_for_version(hub, RESEARCH, "aggregator", OLD)
+    charged, logged = charges(north), verified_audit_log(released, north)
+    assert len(charged) == 1
+    assert logged
+
+    released.upgrade_hub()
+    wait_for_version(hub, "fedward", "hub-operator", NEW)
+    released.upgrade_site("north")
+    for component in ("site-operator", "gateway"):  # a running trainer keeps its image
+        wait_for_version(north.cluster, north.namespace, component, NEW)
+        wait_for_version(west.cluster, west.namespace, component, OLD)
+    pause.unlink()
+
+    after = released.wait_for_end("during")
+    assert ended(after) == "Completed", json.dumps(after)
+    assert (after["round"], after["attempt"], after["planDigest"]) == (3, 1, before["planDigest"])
+    assert charged.items() <= charges(north).items()
+    for site in (north, west):
+        assert list(charges(site).values()) == 3 * list(charged.values()), "each round is charged once"
+    assert verified_audit_log(released, north).startswith(logged)
+    assert verified_audit_log(released, west)
+
+    # The site that was not upgraded also accepts a plan of the new hub.
+    hub.kubectl("apply", "-f", "-", manifest=job("afterwards", 1))
+    status = released.wait_for_end("afterwards")
+    assert ended(status) == "Completed", json.dumps(status)
