@@ -24,7 +24,7 @@ def read_weights(path: Path) -> dict[str, Values]:
     import safetensors  # a researcher's own image needs it only for other element types
 
     try:
-        tensors = safetensors.deserialize(path.read_bytes())
+        tensors = safetensors.deserialize(path.read_bytes())  # type: ignore[no-untyped-call]
     except safetensors.SafetensorError as error:
         detail = f"model.initial is no safetensors file ({error}); write it with safetensors.torch.save_file"
         raise RefusedError(Reason.MALFORMED, detail) from error

@@ -12,9 +12,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 from tests.process.toy_federation import federate
+from tests.unit.node.factories import make_plan
 
 from fedward_node.trainer import program as trainer_program
-from fedward_node.trainer.program import ProgramProcess, Task
+from fedward_node.trainer.program import ProgramProcess, Task, create_first_model
 from fedward_protocol.plan import Data, JobIdentity, Model, Plan, Rounds, Script, Training
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -149,6 +150,10 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, 
         ("model['w'] += 1; task.submit(model, samples=3)", r"the program called task.submit\(\) twice in round 1; .*"),
         ("model['w'] = model['w'] + 1j", r"w is complex, .* torch.view_as_real\(\) .*"),
         ("model = {'net': object()}", "net is no tensor but a object; .* torch.nn.ModuleDict"),
+        (
+            "task.submit(model, 3, {'dice 肝': 0.1, 'dice 脾': 0.9})",
+            "the metrics 'dice 肝' and 'dice 脾' would both .*",
+        ),
         ("np.random.default_rng(-1)", "ValueError in train.py, line 11; .*"),
     ],
 )
@@ -246,3 +251,57 @@ def test_a_job_continues_without_a_site_whose_program_fails(tmp_path):
     assert (result.state, result.rounds_done) == ("Completed", 3)
     assert {site.name: site.rounds for site in result.sites} == {"east": 3, "north": 1, "south": 3}
     assert ("north", "TrainingFailed") in {(problem.site, problem.reason) for problem in result.problems}
+
+
+def test_a_site_that_lost_its_local_tensors_leaves_the_job(tmp_path):
+    work = (
+        "model['w'] += 1; task.submit(model, samples=3, metrics={'dice': 0.5})\n"
+        "    for each in fedward.job().state.glob('local-*'): each.unlink()\n"
+        "    continue"
+    )
+    program = tmp_path / "train.py"
+    program.write_text(SMALL.format(work=work))
+    settings = ("sites.names=[north]", "model.local=[w]")
+    result = federate(tmp_path, overrides=settings, program=program)
+    assert (result.state, result.rounds_done) == ("Failed", 1)
+    assert "LocalLayersLost" in (tmp_path / "out/logs/aggregator.log").read_text()
+
+
+async def test_a_site_that_starts_late_begins_with_the_initial_local_tensors(tmp_path, capfd):
+    text = SMALL.format(work="model['head.w'] += 1").replace('{"w"', '{"head.w"')
+    async with started(tmp_path, text, **{"head.w": (2, 2)}) as program:
+        await program.run(Task(2, tmp_path / "0.safetensors", tmp_path / "2.safetensors", False), print)
+    assert "uses the initial ones" in capfd.readouterr().err
+
+
+def test_as_many_metrics_as_the_job_allows_reach_the_result(tmp_path):
+    work = "task.submit(model, 3, {f'm{n:063}': n / 7 for n in range(1087)} | {'dice': 0.5}); continue"
+    program = tmp_path / "train.py"
+    program.write_text(SMALL.format(work=work))
+    settings = ("sites.names=[north]", "rounds.count=1", "evaluation.maxMetrics=1088")
+    result = federate(tmp_path, overrides=settings, program=program)
+    assert len(result.metrics) == 1088
+
+
+def first_model(folder: Path, statement: str, processes: int) -> dict[str, np.ndarray]:
+    text = f"import os, fedward, numpy\n{statement}\nfedward.connect({{'w': numpy.ones(1)}})"
+    model = Model(script=Script(files={"train.py": text}, processes=processes))
+    create_first_model(make_plan().model_copy(update={"model": model}), folder / "first")
+    return read_tensors(folder / "first")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "assert (os.environ['LOCAL_RANK'], os.environ['CUDA_VISIBLE_DEVICES']) == ('0', '')",
+        "if 'RANK' in os.environ: raise RuntimeError('No CUDA GPUs are available')",
+        pytest.param("import torch; torch.distributed.init_process_group('gloo')", marks=pytest.mark.torch),
+    ],
+)
+def test_a_program_for_several_gpus_creates_the_first_model_without_any(tmp_path, statement):
+    assert first_model(tmp_path, statement, processes=2)["w"] == 1
+
+
+def test_a_gpu_before_connect_is_explained(tmp_path):
+    with pytest.raises(RefusedError, match=r"only after fedward\.connect"):
+        first_model(tmp_path, "raise RuntimeError('No CUDA GPUs are available')", processes=1)

@@ -91,7 +91,7 @@ async def test_a_journal_of_a_newer_version_is_refused_and_unchanged(tmp_path):
         assert newer.execute("PRAGMA user_version").fetchone() == (journal_module.SCHEMA_VERSION + 1,)
 
 
-@pytest.mark.parametrize("event", ["", "[]", '{"kind": "Nothing"}', '{"kind": "UpdateArrived"}'])
+@pytest.mark.parametrize("event", ["", "[]", '{"kind": "UpdateArrived"}'])
 async def test_a_journal_with_an_invalid_event_is_damaged(tmp_path, event):
     async with Journal(tmp_path / "journal.db") as journal:
         await journal.open()
@@ -136,3 +136,12 @@ def test_an_empty_journal_has_no_events_and_a_newer_one_is_refused(tmp_path):
         connection.execute("PRAGMA user_version=99")
     with pytest.raises(JournalError, match="has schema 99"):
         list(read_events(path))
+
+
+async def test_an_unknown_kind_of_event_asks_for_an_upgrade(tmp_path):
+    async with Journal(tmp_path / "journal.db") as journal:
+        await journal.open()
+    with closing(sqlite3.connect(tmp_path / "journal.db", isolation_level=None)) as newer:
+        newer.execute("INSERT INTO events (event) VALUES (?)", ('{"kind": "RoundsAdded"}',))
+    with pytest.raises(JournalError, match="newer release; upgrade"):
+        list(journal_module.read_events(tmp_path / "journal.db"))

@@ -11,7 +11,7 @@ import pytest
 from tests.unit.node.factories import submit_until_it_fails
 
 from fedward_protocol.job_token import Budget, PatientBudget
-from fedward_protocol.plan import GaussianNoise, NormClip
+from fedward_protocol.plan import Evaluation, GaussianNoise, NormClip
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.tensors import read_chunks, read_tensors
 from fedward_protocol.wire import federation_pb2 as pb
@@ -187,6 +187,28 @@ async def test_an_unfiltered_update_with_a_budget_is_refused(make_site, hub, mak
     (await site.connect()).cancel()
     assert (await site.submit(make_update())).refusal.reason == Reason.BUDGET_SPENT
     assert (hub.headers, site.audit.of("update")) == ([], [])
+
+
+async def test_an_update_that_one_budget_refuses_is_not_charged_to_the_other(connected_site, make_update):
+    refused = await connected_site.submit(make_update(), budget=Budget(epsilon=1.0, delta=1e-5))
+    assert refused.refusal.reason == Reason.BUDGET_SPENT
+    update = make_update(2)
+    private = changed(update.header, epsilon=1.5, delta=1e-5)
+    reply = await connected_site.submit(update, private, patient_budget=PatientBudget(epsilon=2.0))
+    assert reply.WhichOneof("body") == "receipt"
+
+
+async def test_a_plan_can_allow_more_metrics(site, make_update):
+    site.plan = site.plan.model_copy(update={"evaluation": Evaluation(max_metrics=100)})
+    (await site.connect()).cancel()
+    await site.restart()
+    update = make_update()
+    for number in range(99):
+        update.header.report.metrics[f"m{number}"].CopyFrom(pb.MeanMetric(sum=number, count=1))
+    assert (await site.submit(update)).WhichOneof("body") == "receipt"
+    assert site.sample("trainer_metric", metric="m98") == 98
+    update.header.report.metrics["one_more"].count = 1
+    assert (await site.submit(update)).refusal.reason == Reason.BAD_METRICS
 
 
 async def test_no_update_or_metric_of_fewer_cases_than_the_policys_minimum_leaves(connected_site, hub, make_update):

@@ -8,10 +8,13 @@ from datetime import UTC, datetime, timedelta
 import numpy as np
 import pytest
 from tests.kube.waiting import PATIENCE_S
+from tests.unit.node.factories import FEDERATION, SITE
 
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
+from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import NormClip
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -341,3 +344,28 @@ async def test_an_abort_ends_the_agent_unless_its_reason_is_temporary(site, hub,
     await hub.attached.wait()
     hub.send(pb.HubMessage(abort=pb.Refusal(reason=Reason.OLD_ATTEMPT)))
     assert await refusal_of(agent) is Reason.OLD_ATTEMPT
+
+
+async def test_chunks_of_a_model_keep_a_session_without_heartbeats_open(connected_site, model, tmp_path, monkeypatch):
+    site = connected_site
+    loop = asyncio.get_running_loop()
+    job = pb.JobRef(uid=site.plan.job.uid, attempt=1)
+    ref = pb.ModelRef(digest=model[1], nbytes=model[0].stat().st_size)
+    name = gateway_name(SITE, FEDERATION)
+    now = loop.time()
+    monkeypatch.setattr(loop, "time", lambda: now)
+    async with GatewayClient(f"127.0.0.1:{site.port}", name, site.folder / "tls/ca.crt", tmp_path) as client:
+
+        async def listen():
+            async with client.until_silent():
+                await asyncio.Event().wait()
+
+        listening = asyncio.create_task(listen())
+        for number in range(4):
+            now += 0.75 * SILENCE_S
+            await client.fetch(site.envelope(), job, ref, tmp_path / f"{number}.safetensors")
+        assert not listening.done()
+        now += 2 * SILENCE_S
+        with pytest.raises(TimeoutError):
+            await listening
+        monkeypatch.undo()

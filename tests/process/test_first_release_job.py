@@ -1,0 +1,72 @@
+"""Aggregator and gateway of the first release are replaced in the middle of a job, while its trainer runs on."""
+
+import fcntl
+import json
+import subprocess
+import sys
+from contextlib import ExitStack
+
+import numpy as np
+import pytest
+from safetensors.numpy import load_file
+from tests import releases
+from tests.kube.waiting import wait_until
+
+from fedward_cli.local.folder import Folder
+from fedward_cli.local.processes import Ports, environment
+from fedward_node.gateway.audit import verify
+
+pytestmark = pytest.mark.process
+
+PREPARE = """
+import json, pathlib, sys, types
+import hospital, toy_trainer
+folder, *addresses = sys.argv[1:]
+made = hospital.Hospital(pathlib.Path(folder), types.SimpleNamespace(reserve=addresses.pop), rounds=2)
+toy_trainer.initialise(made.attempt.plan, made.out.initial)
+toy_trainer.Arithmetic("north").train(
+    made.out.initial, 2, pathlib.Path(folder, "second-step"), types.SimpleNamespace(progress=lambda *_: None)
+)
+commands = made._commands
+started = [commands.aggregator(), commands.gateway("north"), commands.trainer("north", made._data)]
+print(json.dumps([each.argv for each in started]))
+"""
+
+
+def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path):
+    old_tests = releases.unpacked("91788e6") / "tests/process"
+    new = environment(1)
+    old = new | {"PYTHONPATH": releases.environment("91788e6")["PYTHONPATH"], "HELD_ROUNDS": str(tmp_path)}
+    out = Folder(tmp_path / "out")
+    log = tmp_path / "log"
+    with Ports() as ports, ExitStack() as stack, log.open("ab") as output, (tmp_path / "2").open("w") as second_round:
+
+        def start(argv, variables):
+            process = stack.enter_context(subprocess.Popen(argv, env=variables, stdout=output, stderr=output))
+            stack.callback(process.kill)
+            return process
+
+        prepare = [sys.executable, "-c", PREPARE, tmp_path, *(ports.reserve() for _ in range(4))]
+        *servers, trainer = json.loads(subprocess.check_output(prepare, env=old, cwd=old_tests))
+        initial = load_file(out.initial)["a"]
+        fcntl.flock(second_round, fcntl.LOCK_EX)
+        running = [start(argv, old) for argv in servers]
+        training = start([sys.executable, old_tests / "held_trainer.py", *trainer[2:]], old)
+        wait_until("the second round", log.read_text, is_it=lambda text: text.count("round begins") >= 2)
+        for process in running:
+            process.kill()
+            process.wait()
+        before = verify(out.audit("north"))
+        first = load_file(out.aggregator / "models/00001.safetensors")["a"]
+
+        for argv in servers:
+            start(argv, new)
+        fcntl.flock(second_round, fcntl.LOCK_UN)
+        assert training.wait() == 0, log.read_text()
+
+    second_step = load_file(tmp_path / "second-step")["a"] - initial
+    expected = first + 0.5 * (first - initial) + second_step
+    np.testing.assert_allclose(load_file(out.aggregator / "models/00002.safetensors")["a"], expected, atol=1e-5)
+    after = verify(out.audit("north"), before.head)
+    assert after.is_intact
+    assert after.records > before.records > 0
