@@ -27,6 +27,7 @@ from fedward_imaging.datasets.cases import (
 )
 from fedward_imaging.datasets.checks import check
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
+from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.patients import case_patients, patients_of
 from fedward_imaging.datasets.regions import region_codes, undrawn_regions
@@ -107,7 +108,7 @@ def load(
     folder = find_cases(root, data.format)
     channels = wanted_channels(data)
     offered = set(folder.channels).union(*(case.images for case in folder.cases))
-    if absent := [channel for channel in channels if channel not in offered]:
+    if absent := [channel for channel in channels if offered.isdisjoint({channel, plain_channel(channel)})]:
         detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(folder.channels)}"
         raise RefusedError(Reason.MODALITY_MISSING, detail)
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read

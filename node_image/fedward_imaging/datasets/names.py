@@ -16,10 +16,15 @@ _CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|houn
 _OTHER_WORD = re.compile(r"pet|suv|spect|mri?|mask|seg|dose|cbf|cbv|mtt|tmax|micro|cone")
 
 
+def plain_channel(name: str) -> str:
+    """Return the name under which a case holds a channel: also without full-width letters or a full stop."""
+    return channel_name(unicodedata.normalize("NFKC", name).strip().rstrip(".") or name)
+
+
 def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
     """Spell a data set's channels, and append its position to a name that is taken: CT, CT gives ct, ct_1."""
     channels: list[str] = []
-    for position, name in enumerate(map(channel_name, names)):
+    for position, name in enumerate(map(plain_channel, names)):
         while name in channels:
             name = f"{name}_{position}"
         channels.append(name)

@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
 from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.label_maps import LabelMap, read_label_map
-from fedward_imaging.datasets.names import is_ct
+from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import ImageFile, unreadable
@@ -102,6 +102,7 @@ def _read_channels(
     case: Case, channels: Sequence[str], findings: set[NoticeCode]
 ) -> tuple[NDArray[np.float32], ImageFile]:
     """Return the image, and the first channel's file without its voxels."""
+    channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
     if missing := [channel for channel in channels if channel not in case.images]:
         raise RefusedError(Reason.MODALITY_MISSING, f"a case has no {', '.join(missing)}; add or rename the file")
     path = case.images[channels[0]].path

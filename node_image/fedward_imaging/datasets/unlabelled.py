@@ -15,7 +15,7 @@ from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.description import DESCRIPTION, read_description
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
 from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
-from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.names import plain_channel, stem_of
 from fedward_imaging.datasets.scans import Images, read_images
 from fedward_imaging.io.formats import ending_of, same_format
 from fedward_protocol.channels import channel_name
@@ -43,6 +43,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     Raises:
         RefusedError: DATASET_EMPTY if an input is missing or has no image.
     """
+    channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
     for path in _image_files(inputs):
         scan, channel = _split_name(path, channels)

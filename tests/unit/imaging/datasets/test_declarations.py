@@ -8,7 +8,7 @@ import sys
 import pytest
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
-from fedward_imaging.datasets.dataset import case_patients, inspect, patients_of
+from fedward_imaging.datasets.dataset import case_patients, inspect, load, patients_of
 from fedward_imaging.datasets.layouts import find_cases, is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -171,6 +171,12 @@ def test_channels_of_one_name_are_told_apart(tmp_path):
         "ct": "a_0000.nii.gz",
         "ct_1": "a_0001.nii.gz",
     }
+
+
+@pytest.mark.parametrize("spelling", ["CT.", "ＣＴ"])
+def test_an_odd_spelling_is_the_same_channel(spelling, tmp_path):
+    assert find_cases(nnunet(tmp_path, channel_names={0: spelling})).channels == ("ct",)
+    assert load(tmp_path, Data(dataset="site", modalities=[spelling]), 0, lambda _: lambda case, _: case).skipped == 0
 
 
 def test_ct_is_recognised_by_its_names():
