@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.allocation import reuse_freed_memory
 from fedward_imaging.datasets.layouts import Case, region_names, wanted_channels
+from fedward_imaging.datasets.notices import FINDINGS
 from fedward_imaging.datasets.unlabelled import read_images
 from fedward_imaging.device import prepare_device
 from fedward_imaging.io.grids import Grid
@@ -88,6 +89,7 @@ class Predictor:
         spacing = np.linalg.norm(scan.affine[:3, :dimensions], axis=0)
         self._check_size(scan.image.shape[1:], spacing)
         warnings = unlike_training(scan.image, spacing, self._plan)
+        warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
 
         segmentation = segment(self._network, scan.image, scan.affine, self._plan)
         labels = segmentation.label_map([(index, label.value) for index, label in self._painted])
@@ -98,11 +100,22 @@ class Predictor:
             voxels = int(np.count_nonzero(segmentation.mask(index)))
             label_voxels = int(np.count_nonzero(labels == label.value))
             sizes.append(RegionSize(label, voxels, voxels * voxel_ml if labels.shape[2] > 1 else None, label_voxels))
-        if hidden := [size.label.region for size in sizes if size.voxels and not size.label_voxels]:
-            warnings.append(f"other regions cover all of {', '.join(hidden)} in the label map")
+        if covered := [size.label.region for size in sizes if self._is_covered(size)]:
+            warnings.append(
+                f"other regions cover much of {', '.join(covered)} in the label map; write one alone with --label, "
+                "or, if they exclude each other, train with training.activation: softmax"
+            )
         if not labels.any():
             warnings.append("the model found nothing; the label map is empty")
         return Prediction(labels, scan.grid, sizes, warnings)
+
+    def _is_covered(self, size: RegionSize) -> bool:
+        """Return whether a region vanishes under others, or loses a tenth though the job declares no overlap."""
+        regions = self._plan.data.regions
+        names = [name for labels in (regions or {}).values() for name in labels]
+        if regions is None or len(set(names)) < len(names) or self._plan.training.activation == "sigmoid":
+            return size.voxels > 0 and size.label_voxels == 0
+        return size.label_voxels < 0.9 * size.voxels
 
     def _check_size(self, shape: Sequence[int], spacing: NDArray[np.float64]) -> None:
         training = self._plan.training

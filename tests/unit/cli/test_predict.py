@@ -120,12 +120,19 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     image, _ = models.draw()
     folders.save(tmp_path / "scans/raw.nii.gz", image + 1024, models.AFFINE)
     folders.save(tmp_path / "scans/fine.nii.gz", image, np.diag([0.2, 0.2, 0.2, 1]))
-    assert predict(run, "scans", "--out=out") == 0
+    folders.save(tmp_path / "scans/holes.nii.gz", np.where(image == 0, np.nan, image), models.AFFINE)
+    assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
     notes = {row["case"]: row["note"] for row in table(tmp_path / "out")}
     assert notes["a"] == ""
+    assert "NaN" in notes["holes"]
     assert "Hounsfield" in notes["raw"]
     assert "trained at 2 × 2 × 2 mm" in notes["fine"]
     assert notes["raw"] in capsys.readouterr().err
+
+
+def test_organs_that_cover_each_other_get_a_warning(run, capsys):
+    assert predict(run, "scans", "--out=out") == 0
+    assert "cover much of spleen, Liver_lobe in" in capsys.readouterr().err
 
 
 def test_results_are_replaced_only_on_request_and_inputs_never(run, tmp_path):
