@@ -12,6 +12,7 @@ import pytest
 from safetensors.numpy import load_file
 from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import program_agent as agent
+from tests.unit.node.trainer.brats_folders import brats
 
 from fedward_cli.results import read_result
 
@@ -67,7 +68,11 @@ def test_dp_sgd_gives_finite_weights(tmp_path):
 
 @pytest.mark.parametrize("source", ["bundle", "segmentation_3d/train.py"])
 def test_a_federation_trains_after_the_check(source, tmp_path):
-    python(EXAMPLES / "made_up_data.py", "volumes", tmp_path)
+    if source == "bundle":
+        for site in ("north", "south"):
+            brats(tmp_path / site)
+    else:
+        python(EXAMPLES / "made_up_data.py", "volumes", tmp_path)
     options = [f"--site=north={tmp_path}/north", f"--site=south={tmp_path}/south", f"--out={tmp_path}/out"]
     python("-m", "fedward_cli.main", "run", EXAMPLES / source, "--rounds=1", *options, FEDWARD_GPUS="1")
     assert read_result(tmp_path / "out").state == "Completed"
