@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from tests.charts.helm import CHARTS, MISSING, VALUES, helm, render, run
-from tests.cluster.commands import fedward
+from tests.cluster.commands import fedward, kubectl_of
 from tests.cluster.operators import GROUP, ROOT, end_pod, grant, make, names, resource, the_pod
 from tests.kube.waiting import wait_until
+
+from fedward_cli.cluster.gpu_check import check_gpu
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(helm() is None, reason=MISSING)]
 
@@ -72,3 +75,28 @@ def test_helm_test_waits_for_the_check_and_prints_its_log(federation, installed,
         assert (testing.returncode == 0) == (code == 0), output
         assert output.count("TEST SUITE:") == 1, output
         assert names(plane, f"/api/v1/namespaces/{installed}/pods?labelSelector=app.kubernetes.io/component=check")
+
+
+def test_the_gpu_check_runs_in_a_restricted_pod_with_the_policys_gpu(federation, installed):
+    plane, kubectl = federation.hospital, kubectl_of(federation.hospital)
+    kubectl(["label", "namespace", installed, "pod-security.kubernetes.io/enforce=restricted"])
+    assert "set policy.gpus" in fedward(plane, "doctor", "site", "--gpu", "-n", installed).stderr
+    policy = POLICY | {"gpus": {"tolerations": [{"key": "nvidia.com/gpu", "operator": "Exists"}]}}
+    make(plane, f"{GROUP}/namespaces/{installed}/sitepolicies", resource("SitePolicy", "policy", installed, policy))
+    card = {"card": "Tesla T4", "memoryGiB": 14.6, "precision": "float16"}
+    log = "a warning\n" + json.dumps({"usable": True, "driver": "580.65", "gpus": [card]})
+
+    def with_log(arguments, given=None):  # simulated nodes have no logs
+        return log if arguments[0] == "logs" else kubectl(arguments, given)
+
+    lines = []
+    with ThreadPoolExecutor() as pool:
+        checking = pool.submit(check_gpu, installed, lines.append, with_log)
+        wait_until("the pod is created", lambda: lines or (checking.done() and checking.result()))
+        pod = the_pod(plane, installed, "gpu-check")
+        end_pod(plane, pod, 0)
+        assert checking.result()
+    (container,) = pod["spec"]["containers"]
+    assert (container["args"], container["resources"]["limits"]["nvidia.com/gpu"]) == (["gpu"], "1")
+    assert {"card:      Tesla T4, 14.6 GiB", "precision: float16", "driver:    580.65"} <= set(lines)
+    assert pod["metadata"]["name"] not in names(plane, f"/api/v1/namespaces/{installed}/pods")

@@ -1,0 +1,155 @@
+"""Whatever a release offered still exists: fields, chart values, commands, flags, metrics and Python names."""
+
+import ast
+import importlib
+import inspect
+import json
+import re
+import subprocess
+import sys
+
+import pytest
+import yaml
+from tests import releases
+from tests.releases import RELEASES, ROOT
+
+NOT_RESTORED = (
+    *(f"federatedjobs/v1alpha1.spec.transport.encoding={name}" for name in ("bf16", "int8", "sparse")),
+    "fedward_aggregator_site_gpu_utilisation_ratio",
+    "fedward_trainer_amp_scale",
+    "fedward_trainer_data_wait_ratio",
+    "fedward_trainer_gpu_memory_size_bytes",
+    "fedward_trainer_gpu_memory_used_bytes",
+    "fedward_trainer_gpu_utilisation_ratio",
+)
+"""What 91788e6 had and this version lacks; docs/upgrading.md names each."""
+
+COMMANDS = """
+import typer
+from fedward_cli.main import app
+
+def walk(command, path):
+    print(path)
+    arguments = [each for each in command.params if each.param_type_name == "argument"]
+    for each in command.params:
+        for name in [f"argument {arguments.index(each)}"] if each in arguments else each.opts + each.secondary_opts:
+            print(path, name)
+    for name, child in getattr(command, "commands", {}).items():
+        walk(child, f"{path} {name}")
+
+walk(typer.main.get_command(app), "fedward")
+"""
+
+
+def schema_paths(schema, path, definitions):
+    """Yield the path of each field and of each value of an enumeration."""
+    yield path
+    yield from (f"{path}={value}" for value in schema.get("enum", ()))
+    for name, child in schema.get("properties", {}).items():
+        yield from schema_paths(child, f"{path}.{name}", definitions)
+    referenced = definitions.get(schema.get("$ref", "").rpartition("/")[2])
+    for child in (referenced, schema.get("items"), schema.get("additionalProperties"), *schema.get("allOf", ())):
+        if isinstance(child, dict):
+            yield from schema_paths(child, path, definitions)
+    if schema.get("type") == "object" and not {"properties", "additionalProperties"} & schema.keys():
+        yield f"{path}.*"
+
+
+def resource_fields(tree):
+    for path in tree.glob("charts/*/*/crds/*.yaml"):
+        manifest = yaml.load(re.sub(r"(?m)^.*\{\{.*\n", "", path.read_text()), yaml.CSafeLoader)
+        for version in manifest["spec"].get("versions", ()):
+            yield from schema_paths(version["schema"]["openAPIV3Schema"], f"{path.stem}/{version['name']}", {})
+
+
+def chart_values(tree):
+    for path in tree.glob("charts/*/values.schema.json"):
+        schema = json.loads(path.read_text())
+        yield from schema_paths(schema, path.parent.name, schema["definitions"])
+
+
+def commands(tree):
+    environment = None if tree == ROOT else releases.environment(tree.name)
+    return subprocess.check_output([sys.executable, "-c", COMMANDS], env=environment, text=True).splitlines()
+
+
+def metrics(tree):
+    """Read docs/metrics.md, which each release generates from its code."""
+    page = (tree / "docs/metrics.md").read_text()
+    for name, kind, labels in re.findall(r"^\| `(fedward_\w+)` \| (\w+) \| (.*?) ?\|", page, re.MULTILINE):
+        yield name
+        yield from (f"{name}.{each}" for each in (kind, *re.findall(r"`(\w+)`", labels)))
+
+
+@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("surface", [resource_fields, chart_values, commands, metrics])
+def test_nothing_of_a_release_is_missing(surface, release):
+    released, current = set(surface(releases.unpacked(release))), set(surface(ROOT))
+    assert len(released) > 30
+    open_objects = tuple(path.removesuffix("*") for path in current if path.endswith(".*"))
+    missing = {each for each in released - current if not each.startswith(open_objects) and not each.endswith(".*")}
+    if release == "91788e6":
+        missing = {each for each in missing if not each.startswith(NOT_RESTORED)}
+    assert not missing, "\n".join(sorted(missing))
+
+
+def defined_names(node):
+    if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+        return [node.name]
+    if isinstance(node, ast.AnnAssign):
+        return [ast.unparse(node.target)]
+    if not isinstance(node, ast.Assign):
+        return []
+    if ast.unparse(node.targets[0]) == "__all__":
+        return ast.literal_eval(node.value)
+    names = [each for each in ast.walk(node.targets[0]) if isinstance(each, ast.Name)]
+    return [each.id for each in names if isinstance(each.ctx, ast.Store)]
+
+
+def broken_names(released, current, path):
+    """Compare the source of a released module or class with today's object."""
+    fields = {name for base in getattr(current, "__mro__", ()) for name in inspect.get_annotations(base)}
+    for node in released.body:
+        for name in defined_names(node):
+            if (name.startswith("_") and name != "__init__") or name in fields:
+                continue
+            if not hasattr(current, name):
+                yield f"{path}.{name} is missing"
+            elif isinstance(node, ast.ClassDef):
+                yield from broken_names(node, getattr(current, name), f"{path}.{name}")
+            elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+                function = getattr(current, name)
+                function = getattr(function, "__func__", function)
+                if inspect.isfunction(function) and not accepts(inspect.signature(function), node.args):
+                    yield f"{path}.{name} has other arguments"
+
+
+def accepts(signature, released):
+    """Return whether the shortest and the longest call of a released function still bind to the same parameters."""
+    positional = [each.arg for each in released.posonlyargs + released.args]
+    keywords = {each.arg: default for each, default in zip(released.kwonlyargs, released.kw_defaults, strict=True)}
+    required = {name: None for name, default in keywords.items() if default is None}
+    try:
+        signature.bind(*positional[: len(positional) - len(released.defaults)], **required)
+        bound = signature.bind(*positional, **keywords)
+    except TypeError:
+        return False
+    return all(name == value for name, value in bound.arguments.items() if isinstance(value, str))
+
+
+@pytest.mark.torch
+def test_every_public_name_of_every_module_can_still_be_used():
+    """Includes the `fedward` module. 91788e6 had no such module, and its internal ones are not restored."""
+    tree = releases.unpacked("6f818f8")
+    sources = [path for path in sorted(tree.glob("*/fedward*/**/*.py")) if path.stem != "__main__"]
+    assert tree / "node_image/fedward/__init__.py" in sources
+    broken = []
+    for source in sources:
+        name = ".".join(source.relative_to(tree).with_suffix("").parts[1:]).removesuffix(".__init__")
+        try:
+            module = importlib.import_module(name)
+        except ImportError as error:
+            broken.append(f"{name}: {error}")
+        else:
+            broken += broken_names(ast.parse(source.read_text()), module, name)
+    assert not broken, "\n".join(broken)
