@@ -90,10 +90,8 @@ class _Program:
 
 def _open_process(process: int) -> int:
     if sys.platform == "linux":
-        handle = os.pidfd_open(process)
-    else:
-        raise OSError("the fork server needs Linux")
-    return handle
+        return os.pidfd_open(process)
+    raise OSError("the fork server needs Linux")
 
 
 def _close(*files: int | socket.socket) -> None:
