@@ -21,6 +21,9 @@ _EVALUATION_SHARE = 0.1
 _SCORING_WORK = 20
 """For each output and voxel of the original grid: resampling and metrics."""
 _MOST_EPOCHS = 1000
+_MOST_MOMENTUM = 0.6
+_MOMENTUM_ROUNDS = 15
+"""In fewer rounds, momentum at the server has no time to settle."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +69,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
     _choose_optimizer(draft, recipe)
+    _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
@@ -127,6 +131,22 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
     draft.choose("training.optimizer.weightDecay", 0.01 if name == "AdamW" else 3e-5, f"usual for {name}")
     draft.choose("training.optimizer.schedule", recipe.decay, "small last steps let the sites' models converge")
+
+
+def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> None:
+    """Choose momentum at the server (Hsu et al., 2019) for a short training.
+
+    An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
+    the advance by 1 / (1 - β).
+    """
+    has_noise = draft.is_private or bool(draft.get("privacy.filters"))
+    if not draft.is_quick or has_noise or rounds < _MOMENTUM_ROUNDS:
+        return
+    mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
+    momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
+    if momentum > 0:
+        reason = "averaging shortens the progress of a round; momentum makes up for it"
+        draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, reason)
 
 
 def _evaluation_work(pool: Pool, geometry: Geometry) -> float:
