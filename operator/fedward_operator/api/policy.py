@@ -190,7 +190,10 @@ class Schedule(Resource):
 class StateVolume(Resource):
     """A claim for the state from which a trainer resumes."""
 
-    enabled: bool = Field(True, description="If false, no trainer gets a claim, and jobs with model.local are rejected")
+    # No default: the API server would add it to stored policies, which an operator that is not upgraded yet refuses.
+    enabled: bool | None = Field(
+        None, description="If false, no trainer gets a claim, and jobs with model.local are rejected"
+    )
     size: Quantity = Field("5Gi", description="Size of the claim; prepared cases take half of it at most")
     storage_class_name: ConfigMapName | None = Field(None, description="StorageClass")
 

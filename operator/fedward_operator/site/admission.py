@@ -97,7 +97,7 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
     yield from violates_privacy(plan, policy.privacy)
     yield from _exceeds_limits(job, policy)
     yield from _forbidden_tolerations(job, policy)
-    if plan.model.local and policy.state_volume is not None and not policy.state_volume.enabled:
+    if plan.model.local and policy.state_volume is not None and policy.state_volume.enabled is False:
         yield Rejected("StateVolumeRequired", "the site has no volume that keeps the tensors of model.local")
 
 

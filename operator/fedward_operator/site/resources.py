@@ -61,7 +61,7 @@ def _owned(
 def state_volume(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> StateVolume | None:
     """Return the claim of an admitted trainer: the policy's, or by default one where losing the state does harm."""
     if policy.state_volume is not None:
-        return policy.state_volume if policy.state_volume.enabled else None
+        return None if policy.state_volume.enabled is False else policy.state_volume
     # A round longer than a window would never end, and local tensors would start again from their initial values.
     if policy.schedule is not None or Plan.parse(job.plan.encode()).model.local:
         return StateVolume(storage_class_name=settings.storage_class or None)

@@ -67,3 +67,11 @@ def test_the_first_examples_load_and_a_removed_encoding_is_refused_with_a_remedy
     with pytest.raises(InputError, match="cannot send sparse; use fp16"):
         brats.plan()
     assert load_job(examples / "brats-2023.yaml", ["transport.encoding=fp16"]).plan().rounds.count == 300
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
+def test_the_api_server_adds_no_field_that_the_previous_operator_refuses(kind):
+    file = releases.unpacked("6f818f8") / f"charts/common/files/crds/{kind.plural}.yaml"
+    released = dict(fields(yaml.safe_load(file.read_text())["spec"]["versions"][0]["schema"]["openAPIV3Schema"]))
+    defaulted = {path for path, schema in fields(schema_of(kind)) if "default" in schema}
+    assert not [path for path in defaulted - released.keys() if path.rpartition(".")[0] in released]

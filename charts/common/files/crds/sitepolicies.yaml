@@ -345,7 +345,6 @@ spec:
                   enabled:
                     type: boolean
                     description: If false, no trainer gets a claim, and jobs with model.local are rejected
-                    default: true
                   size:
                     type: string
                     description: Size of the claim; prepared cases take half of it at most
@@ -650,7 +649,6 @@ spec:
                   enabled:
                     type: boolean
                     description: If false, no trainer gets a claim, and jobs with model.local are rejected
-                    default: true
                   size:
                     type: string
                     description: Size of the claim; prepared cases take half of it at most
