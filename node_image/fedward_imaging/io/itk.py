@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import locale
 import math
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import numpy as np
@@ -17,19 +20,30 @@ _READING = threading.Lock()
 """HDF5, with which ITK also probes other files, is not thread-safe."""
 
 
+@contextmanager
+def _reading() -> Iterator[None]:
+    """Restore the locale afterwards: ITK's VTK reader leaves it at C, in which text files are opened as ASCII."""
+    with _READING:
+        before = locale.setlocale(locale.LC_ALL)
+        try:
+            yield
+        finally:
+            locale.setlocale(locale.LC_ALL, before)
+
+
 def read_itk(path: Path) -> ImageFile:
     """Read a file; a fourth axis and the components of a voxel become channels."""
     import SimpleITK  # large, and most data sets do not need it
 
     reader = SimpleITK.ImageFileReader()
     reader.SetFileName(bytes(path).decode())  # raises for a name that is not UTF-8, which SimpleITK cannot take
-    with _READING:
+    with _reading():
         reader.ReadImageInformation()
     shape = [*reader.GetSize(), reader.GetNumberOfComponents()]
     check_size(shape)
     item_size = SimpleITK.Image([1, 1], reader.GetPixelID()).GetSizeOfPixelComponent()
     check_intact(path, math.prod(shape), item_size)
-    with _READING:
+    with _reading():
         image = reader.Execute()
     dimensions = image.GetDimension()
     spatial = min(dimensions, 3)

@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import bz2
+import io
+import math
 import re
+import zlib
 from pathlib import Path
 from typing import Any, BinaryIO
 
 import nrrd
 import numpy as np
+from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Affine, Grid, affine_of
 from fedward_imaging.io.image_file import ImageFile, Segment, check_size, millimetres, unreadable, with_four_axes
 
 _LONGEST_HEADER = 16 << 20
+_WIDEST_VALUE = 8
+"""In bytes."""
 _SIGNS = {
     "right-anterior-superior": (1, 1, 1),
     "ras": (1, 1, 1),
@@ -28,7 +35,7 @@ def read_nrrd(path: Path) -> ImageFile:
     with path.open("rb") as stream:
         header = _read_header(stream)
         check_size(header["sizes"])
-        values = nrrd.read_data(header, stream, str(path))
+        values = _read_values(header, stream, path)
     axes = _spatial_axes(header)
     values = with_four_axes(np.moveaxis(values, axes, range(len(axes))), len(axes))
     is_colour = any(kind.lower() in ("rgb-color", "rgba-color") for kind in header.get("kinds", ()))
@@ -60,6 +67,23 @@ def _read_header(stream: BinaryIO) -> dict[str, Any]:
         except UnicodeDecodeError:
             lines.append(line.decode("latin-1"))
     return dict(nrrd.read_header(iter(lines)))
+
+
+def _read_values(header: dict[str, Any], stream: BinaryIO, path: Path) -> NDArray[Any]:
+    """Unpack no more than the header's sizes can hold; pynrrd would unpack everything first."""
+    if header["encoding"] not in ("gzip", "gz", "bzip2", "bz2"):
+        return np.asarray(nrrd.read_data(header, stream, str(path)))
+    fields = {key.replace(" ", ""): value for key, value in header.items()}
+    packed = (path.parent / fields.pop("datafile")).read_bytes() if "datafile" in fields else stream.read()
+    packed = packed.split(b"\n", fields.pop("lineskip", 0))[-1]
+    most = _WIDEST_VALUE * math.prod(map(int, header["sizes"])) + (_LONGEST_HEADER if fields.get("byteskip") else 1)
+    is_gzip = header["encoding"].startswith("gz")
+    unpacker = zlib.decompressobj(zlib.MAX_WBITS | 16) if is_gzip else bz2.BZ2Decompressor()
+    unpacked = io.BytesIO(unpacker.decompress(packed, most))
+    values = nrrd.read_data(fields | {"encoding": "raw"}, unpacked)
+    if unpacked.read(1) or not unpacker.eof:
+        raise ValueError("the voxels do not fit the header")
+    return np.asarray(values)
 
 
 def _spatial_axes(header: dict[str, Any]) -> list[int]:

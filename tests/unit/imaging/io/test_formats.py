@@ -2,6 +2,7 @@
 
 import gzip
 import itertools
+import locale
 import tracemalloc
 from pathlib import Path
 
@@ -29,6 +30,14 @@ STRAIGHT = [".gipl", ".gipl.gz", ".vtk", ".mrc"]
 def read(path, channels=("image",)):
     [case] = find_scans([path], channels)
     return read_images(case, channels)
+
+
+@pytest.fixture(autouse=True)
+def locale_restored():
+    """The tests also call ITK directly, which changes the locale."""
+    before = locale.setlocale(locale.LC_ALL)
+    yield
+    locale.setlocale(locale.LC_ALL, before)
 
 
 def write_with_itk(path, is_oblique=True, compress=False):
@@ -184,3 +193,26 @@ def test_a_picture_is_turned_as_its_exif_orientation_says(ending, tmp_path):
     exif[274] = 6  # turn clockwise to view
     Image.fromarray(PIXELS * 10).save(tmp_path / f"a{ending}", exif=exif)
     assert np.allclose(read(tmp_path / f"a{ending}").image[0, ..., 0].T, np.rot90(PIXELS * 10, -1), atol=9)
+
+
+@pytest.mark.parametrize("name", ["scan.nrrd", "scan.nhdr"])
+@pytest.mark.parametrize("encoding", ["gzip", "bzip2"])
+def test_nrrd_is_not_unpacked_beyond_its_declared_size(name, encoding, tmp_path):
+    path = tmp_path / name
+    nrrd.write(str(path), VOXELS, {"encoding": encoding})
+    assert np.array_equal(read_file(path).values[..., 0], VOXELS)
+    nrrd.write(str(path), np.zeros((256, 256, 256), np.uint8), {"encoding": encoding}, compression_level=1)
+    path.write_bytes(path.read_bytes().replace(b"256 256 256", b"4 4 4"))
+    tracemalloc.start()
+    with pytest.raises(RefusedError, match="damaged"):
+        read_file(path)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 8 << 20
+
+
+def test_reading_vtk_keeps_the_encoding_of_text_files(tmp_path):
+    write_with_itk(tmp_path / "scan.vtk", is_oblique=False)
+    before = locale.getencoding()
+    read_file(tmp_path / "scan.vtk")
+    assert locale.getencoding() == before
