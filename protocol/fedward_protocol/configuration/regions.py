@@ -33,7 +33,7 @@ def choose_regions(draft: Draft, pool: Pool) -> int:
     else:
         regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
         _check_labels(regions, pool)
-        values = paint_regions(regions, {label.name: label.value for label in pool.largest_site.labels})
+        values = _painted_values(regions, pool)
         share_labels = any(_share_labels(regions, site) for site in pool.sites.values())
 
     painted: list[dict[str, Any]] = [{"region": region, "value": value} for region, value in values.items()]
@@ -76,8 +76,25 @@ def _declared(pool: Pool) -> Regions:
     for label in labels:
         spelling = label_name(label.name)
         groups.setdefault(spelling if spelling in merged else label.name, []).append(label)
+    for site in pool.sites.values():
+        for spelling in merged:
+            # A site that has several synonyms uses only those that the region lists.
+            if len(synonyms := _find([spelling], site)) > 1:
+                groups[spelling] += synonyms
+    members = [list(dict.fromkeys(label.name for label in group)) for group in groups.values()]
     names = _region_names([group[0] for group in groups.values()])
-    return {name: [label.name for label in group] for name, group in zip(names, groups.values(), strict=True)}
+    return dict(zip(names, members, strict=True))
+
+
+def _painted_values(regions: Regions, pool: Pool) -> dict[str, int]:
+    """Return the largest site's values. Only a site whose labels overlap shows which must cover which."""
+
+    def at(site: Statistics) -> dict[str, int]:
+        return paint_regions(regions, {label.name: label.value for label in site.labels})
+
+    values = at(pool.largest_site)
+    ordering = next((site for site in pool.sites.values() if site.overlapping), pool.largest_site)
+    return {region: values[region] for region in at(ordering)}
 
 
 def _share_labels(regions: Regions, site: Statistics) -> bool:

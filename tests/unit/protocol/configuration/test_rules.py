@@ -190,3 +190,13 @@ def test_differential_privacy_takes_larger_batches_and_no_measured_window():
 def test_what_cannot_be_configured_is_explained(sites, fields, message):
     with pytest.raises(ConfigurationError, match=message):
         plan_for(*sites, **fields)
+
+
+def test_a_synonym_that_only_a_smaller_site_tells_apart_is_not_lost():
+    plan = plan_for(site(labels=["necrosis"]), site(cases=5, labels=["necrosis", "non-enhancing tumor"]))
+    assert plan.data.regions == {"necrosis": ("necrosis", "non-enhancing tumor")}
+
+
+def test_an_organ_does_not_cover_a_lesion_that_overlaps_it_only_at_a_smaller_site():
+    plan = plan_for(site(labels=["cyst", "liver"]), site(cases=5, labels=["Liver", "Cyst"], overlapping=True))
+    assert painted(plan) == [("liver", 2), ("cyst", 1)]
