@@ -22,7 +22,7 @@ Arrays: TypeAlias = Mapping[str, NDArray[Any]]
 LIMIT = "FEDWARD_CACHE_BYTES"
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
 _EVICTION_SHARE = 0.2
-"""Of a disk that stays free; a kubelet evicts pods below 15 %."""
+"""Of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
 _MEMORY_SHARE = 0.25
 _ALIGNMENT = 64
 
@@ -48,7 +48,8 @@ class Cache:
         disk = shutil.disk_usage(self._folder)
         limit = os.environ.get(LIMIT, "")
         self._most_on_disk = int(limit) if limit.isdecimal() else disk.total
-        self._spared_space = max(disk.free / 2, _EVICTION_SHARE * disk.total)
+        is_pod = bool(os.environ.get("KUBERNETES_SERVICE_HOST"))
+        self._spared_space = max(disk.free / 2, _EVICTION_SHARE * disk.total if is_pod else 0)
         memory = available_memory()
         self._memory_left = _MEMORY_SHARE * memory
         self._spared_memory = memory / 2

@@ -1,3 +1,5 @@
+import shutil
+
 import numpy as np
 import pytest
 
@@ -17,3 +19,13 @@ def test_arrays_come_back_whatever_the_limit_and_no_file_stays(limit, tmp_path, 
 
 def test_what_fits_neither_disk_nor_memory_is_not_kept(tmp_path):
     assert Cache(tmp_path).keep({"image": np.broadcast_to(np.uint8(0), 2**55)}) is None
+
+
+@pytest.mark.parametrize("is_pod", [False, True])
+def test_a_nearly_full_disk_is_spared_only_where_pods_are_evicted(is_pod, tmp_path, monkeypatch):
+    usage = shutil.disk_usage(tmp_path)._replace(total=10**12, free=10**11)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes" if is_pod else "")
+    image = np.ones(8)
+    read = Cache(tmp_path).keep({"image": image})
+    assert np.shares_memory(read()["image"], image) == is_pod
