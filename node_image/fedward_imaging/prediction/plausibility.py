@@ -18,7 +18,7 @@ _SPACING_RATIO = 4.0
 
 def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) -> list[str]:
     """Return a sentence for each sign that an image (channels, X, Y, Z) does not suit the model."""
-    return [*_intensities(image, plan), *_spacing(spacing, plan)]
+    return [*_intensities(image, plan), *_spacing(image.shape[1:], spacing, plan)]
 
 
 def _intensities(image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
@@ -37,12 +37,13 @@ def _intensities(image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
             yield f"the scan looks like a CT, but the model's channel is {name}; check that it is the right scan"
 
 
-def _spacing(spacing: NDArray[np.float64], plan: Plan) -> Iterator[str]:
+def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[str]:
     if plan.training.spacing is None:
         return
     ratios = spacing / np.array(plan.training.spacing)
-    # Slices that are thinner than in training lose nothing by resampling.
-    if ratios.max() > _SPACING_RATIO or ratios.max() < 1 / _SPACING_RATIO:
+    # A job may coarsen its scans many times over, so a fine one is odd only if it shrinks to less than a patch.
+    is_small = (ratios * shape[: len(ratios)] < plan.training.patch).all()
+    if ratios.max() > _SPACING_RATIO or (is_small and ratios.max() < 1 / _SPACING_RATIO):
         found = " × ".join(f"{each:.3g}" for each in spacing)
         trained = " × ".join(f"{each:.3g}" for each in plan.training.spacing)
         yield f"the spacing is {found} mm, but the model was trained at {trained} mm; check the header and the result"
