@@ -31,7 +31,7 @@ class MeasuredCase:
 
 
 def summarise(
-    folder: Folder, channels: Sequence[str], cases: Sequence[MeasuredCase], min_cases: int = 1
+    folder: Folder, channels: Sequence[str], cases: Sequence[MeasuredCase], min_cases: int = 0
 ) -> Statistics | None:
     """Return rounded aggregates, none of them over fewer than `min_cases` patients; None if there are fewer.
 
@@ -39,11 +39,12 @@ def summarise(
         folder: the data set.
         channels: those that were measured.
         cases: all 2D or all 3D.
-        min_cases: the smallest number of patients behind a value.
+        min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
 
     Raises:
         ValidationError: channels or labels are too many for a job, or their names too long.
     """
+    min_holders = max(min_cases, 2) if min_cases else 0
     min_cases = max(min_cases, 1)
     if _patients(cases) < min_cases:
         return None
@@ -52,7 +53,8 @@ def summarise(
     declares_overlap = share_values(folder.labels)
     # Separate masks could overlap, but often do not.
     masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
-    if masks_overlap:  # The largest comes first, so that an organ does not cover its tumour.
+    if masks_overlap and not folder.declares_order:
+        # The largest comes first, so that an organ does not cover its tumour.
         totals = np.sum([case.measurement.voxels for case in cases], axis=0)
         labels = [labels[index] for index in np.argsort(-totals, kind="stable")]
     return Statistics(
@@ -65,7 +67,7 @@ def summarise(
         extent=percentile([case.measurement.extent for case in cases], 50),
         nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
         channels=tuple(_channel(name, index, cases, min_cases) for index, name in enumerate(channels)),
-        labels=tuple(labels),
+        labels=tuple(label for label in labels if _may_be_named(folder, label.name, cases, min_holders)),
         overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),
     )
@@ -125,6 +127,12 @@ def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase],
         drawn=name not in folder.undrawn,
         cases=None if is_rare else len(containing),
     )
+
+
+def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+    """A name that comes from the files of few patients may be that of one of them."""
+    holders = folder.named_by.get(name)
+    return holders is None or _patients(case for case in cases if case.name in holders) >= min_cases
 
 
 def _sided_axes(cases: Sequence[MeasuredCase], min_cases: int) -> tuple[int, ...]:

@@ -17,7 +17,6 @@ class NoticeCode(StrEnum):
     SIDES_SWAPPED = "SidesSwapped"
     SPACING_MIXED = "SpacingMixed"
     SPACING_IMPLAUSIBLE = "SpacingImplausible"
-    DIMENSIONS_MIXED = "DimensionsMixed"
     STATISTICS_UNAVAILABLE = "StatisticsUnavailable"
 
     # Found by comparing sites.

@@ -15,6 +15,7 @@ from fedward_cli.data.options import Progress, data_section, no_progress
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
+from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import case_patients, check, find_cases, normal_name, split_cases
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.split_files import follow_split_json
@@ -91,6 +92,7 @@ def split_dataset(
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
         checked = check(folder, folder.channels, lambda *_: progress("reading", len(folder.cases)), threads)
+        checked = with_common_dimensions(checked)
         cases = _used_cases(source, folder, checked, data)
         original = read_source(source, folder, layout)
     except RefusedError as refused:

@@ -100,6 +100,8 @@ class Folder:
         root: the folder.
         description: its dataset.json, if it has one.
         notices: warnings about its files and declarations.
+        named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
+        declares_order: dataset.json gives the painting order.
     """
 
     format: str
@@ -115,6 +117,8 @@ class Folder:
     root: Path | None = None
     description: Path | None = None
     notices: tuple[Notice, ...] = ()
+    named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    declares_order: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +133,7 @@ class Checked(Generic[T]):
         image_digest: equal for cases whose images have the same voxels.
         label_digest: likewise for their labels.
         copy_of: the case with the same images and labels that is used instead.
+        is_flat: whether it is a 2D image.
     """
 
     case: Case
@@ -139,6 +144,7 @@ class Checked(Generic[T]):
     image_digest: str | None = None
     label_digest: str | None = None
     copy_of: str | None = None
+    is_flat: bool = False
 
     @property
     def is_usable(self) -> bool:

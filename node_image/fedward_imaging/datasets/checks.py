@@ -40,6 +40,17 @@ def check(
     return _mark_copies(found)
 
 
+def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
+    """Mark the 2D images or the volumes as unusable, whichever are fewer: a job for the others skips them."""
+    kinds = [each.is_flat for each in found if each.is_usable]
+    is_flat = 2 * sum(kinds) > len(kinds)
+    odd = "a volume among 2D images" if is_flat else "a 2D image among volumes"
+    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}; move it to a data set of its own")
+    return [
+        each if each.problem or each.is_flat == is_flat else Checked(each.case, each.values, problem) for each in found
+    ]
+
+
 def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
     values = None
     try:
@@ -49,7 +60,8 @@ def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Calla
         del label_map
         image_digest = _digest(scan.image)
         label_digest = _digest([scan.labels])
-        return Checked(case, values, None, keep(case, scan), scan.findings, image_digest, label_digest)
+        is_flat = scan.labels.shape[2] == 1
+        return Checked(case, values, None, keep(case, scan), scan.findings, image_digest, label_digest, is_flat=is_flat)
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.
         return Checked(case, values, RefusedError(problem.reason, problem.detail))

@@ -25,7 +25,7 @@ from fedward_imaging.datasets.cases import (
     T,
     Volume,
 )
-from fedward_imaging.datasets.checks import check
+from fedward_imaging.datasets.checks import check, with_common_dimensions
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.notices import notices_of
@@ -157,7 +157,7 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
                 return Inspection(cases=len(files), complete=len(files), problems=_problems([], unopened))
             folder = find_cases(root, layout)
             divide(root, folder.cases, Data(dataset="inspected"), 0)  # refuses a split.json that cannot be followed
-            found = check(folder, folder.channels, lambda _, __: None)
+            found = with_common_dimensions(check(folder, folder.channels, lambda _, __: None))
     except RefusedError as refused:
         return Inspection(obstacle=Obstacle(refused.reason.value))
     except Exception:  # noqa: BLE001 - its text may name a file

@@ -65,6 +65,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         unopened=unopened,
         undrawn=_undrawn(description, folder.labels),
         label_values=painting_order(folder.labels, class_order),
+        declares_order=bool(class_order),
         overlapping=share_values(folder.labels) or any(map(has_layers, folder.cases)),
         missing_is_empty=description.missing_is_empty,
         root=root,

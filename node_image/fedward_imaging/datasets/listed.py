@@ -22,6 +22,8 @@ from fedward_protocol.notices import NoticeCode
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
 _VALIDATION_KEYS = ("validation", "val", "valid")
 _TEST_KEYS = ("test", "testing")
+_NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
+"""These leave the stored values as they are, as our reader does."""
 
 
 class _Files:
@@ -84,6 +86,7 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     notices = (
         *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
         *_count_notices(document, len(training), len(validation)),
+        *_reader_notices(document),
         *_unused_notices(files, [*cases, *test_cases]),
     )
     layout = "nnunet" if "channel_names" in document else "decathlon"
@@ -246,6 +249,15 @@ def _count_notices(document: dict[str, Any], training: int, validation: int) -> 
             remedy = "Check that all files were copied, or correct the number."
             notices.append(Notice(NoticeCode.CASE_COUNT_DIFFERS, 1, message, remedy))
     return notices
+
+
+def _reader_notices(document: dict[str, Any]) -> list[Notice]:
+    reader = document.get("overwrite_image_reader_writer")
+    if not reader or _NNUNET_READERS.fullmatch(str(reader)):
+        return []
+    message = '"overwrite_image_reader_writer" names a custom reader, which is not run; files are read by their ending'
+    remedy = "If that reader changes values or axes, convert the files with it. Then remove the field."
+    return [Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)]
 
 
 def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets.brats import BRATS_CHANNELS
-from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume, notice_about
+from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Volume, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.files import distinct_images, names_by_path
 from fedward_imaging.datasets.names import is_ct, stem_of
@@ -22,6 +22,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 MASK_FOLDERS = ("segmentations", "segmentation", "masks", "labels")
 
 _LABEL_FILE = re.compile(r"(^|[-_. ])(seg|segmentation|label|labelmap|mask|gt)s?$", re.IGNORECASE)
+_LABEL_WORD = re.compile(r"(?<![a-z])(seg|segment|segmentation|label|labelmap|mask|gt)s?(?![a-z])")
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +51,8 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
         "cases have images that are none of the data set's channels",
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
-    labels = description.labels or _number_labels(cases, description.undrawn)
-    return Folder("masks", tuple(cases), channels, labels, notices=notices)
+    folder = Folder("masks", tuple(cases), channels, description.labels, notices=notices)
+    return folder if description.labels else _with_named_labels(folder, description)
 
 
 def is_label_file(path: Path) -> bool:
@@ -78,7 +79,7 @@ def has_layers(case: Case) -> bool:
 
 def check_masks(folder: Folder) -> Folder:
     """Mark the cases that lack a mask: read as empty, it would teach the model that the organ is background."""
-    held = Counter(label_name(name) for case in folder.cases for name in case.masks)
+    held = {label_name(name) for case in folder.cases for name in case.masks}
     if not held:
         return folder
     # A label of several values is made up of others, unless it has masks itself.
@@ -88,22 +89,23 @@ def check_masks(folder: Folder) -> Folder:
     notices = notice_about(
         [case.name for case in folder.cases if not known.issuperset(map(label_name, case.masks))],
         NoticeCode.FILES_UNUSED,
-        'cases have masks that are not among the "labels" of dataset.json',
-        "Add the labels that are to be segmented.",
+        "cases have masks that are none of the data set's labels",
+        'List all that are to be segmented under "labels" in dataset.json.',
     )
-    cases = tuple(_require_masks(case, needed, held) for case in folder.cases)
+    # A name that few cases have may be a patient's.
+    rare = {name for name, holders in folder.named_by.items() if 2 * len(holders) <= len(folder.cases)}
+    cases = tuple(_require_masks(case, needed, rare) for case in folder.cases)
     return replace(folder, cases=cases, notices=folder.notices + notices)
 
 
-def _require_masks(case: Case, needed: list[str], held: Mapping[str, int]) -> Case:
+def _require_masks(case: Case, needed: list[str], rare: set[str]) -> Case:
     own = set(map(label_name, case.masks))
     missing = [name for name in needed if label_name(name) not in own]
     if not case.masks or not missing:
         return case
-    # A name that only one case has may be a patient's.
-    shown = [name for name in missing if held[label_name(name)] != 1]
+    shown = [name for name in missing if name not in rare]
     detail = (
-        f"a case has no mask for {', '.join(shown[:3]) or 'a label that only one case has'}; add the file, or in "
+        f"a case has no mask for {', '.join(shown[:3]) or 'a label that few cases have'}; add the file, or in "
         'dataset.json set "missingMasks": "empty", list the label as "undrawn", or choose the "labels"'
     )
     return replace(case, fault=(Reason.LABEL_MISSING, detail))
@@ -148,9 +150,10 @@ def _is_modality(name: str) -> bool:
 
 def _common_channels(groups: list[_Group]) -> tuple[str, ...]:
     """Return the names of the images that most cases have. A name that only one case has may be a patient's."""
-    counts = Counter(name for group in groups for name in _named_images(group))
+    # As a channel, a file such as mask_liver would show the network the answer.
+    counts = Counter(name for group in groups for name in _named_images(group) if not _LABEL_WORD.search(name))
     common = [name for name, count in counts.items() if 2 * count > len(groups) and (count > 1 or _is_modality(name))]
-    return tuple(sorted(common)) or ("ct" if all(map(is_ct, counts)) else "image",)
+    return tuple(sorted(common)) or ("ct" if counts and all(map(is_ct, counts)) else "image",)
 
 
 def _case(name: str, group: _Group, channels: tuple[str, ...]) -> Case:
@@ -177,15 +180,28 @@ def _segments(case: Case) -> list[tuple[str, int]]:
     return [(segment.name, segment.layer) for segment in read_segments(case.label.path)]
 
 
-def _number_labels(cases: list[Case], undrawn: Sequence[str]) -> Labels:
-    """Number the names of all masks and segments in alphabetical order."""
-    drawn = [names for case in cases if (names := [*case.masks, *dict(_segments(case))])]
-    counts = Counter(key for names in drawn for key in set(map(label_name, names)))
-    if len(drawn) > 1 and max(counts.values()) == 1:
+def _with_named_labels(folder: Folder, description: Description) -> Folder:
+    """Number the names of the masks and segments in alphabetical order."""
+    drawn = [(case, name) for case in folder.cases for name in (*case.masks, *dict(_segments(case)))]
+    holders = defaultdict(set)
+    for case, name in drawn:
+        holders[label_name(name)].add(case.name)
+    labelled = len({case.name for case, _ in drawn})
+    if labelled > 1 and max(map(len, holders.values())) == 1:
         detail = "no two cases have a mask or segment of the same name; name each after its organ, such as liver"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    if labelled > 2 and not description.missing_is_empty:
+        # As a label, one stray file would make all other cases unusable.
+        drawn = [(case, name) for case, name in drawn if not _is_stray(case, name, holders[label_name(name)])]
     spellings: dict[str, str] = {}
-    for name, _ in Counter(name for names in [*drawn, undrawn] for name in names).most_common():
+    for name, _ in Counter([*(name for _, name in drawn), *description.undrawn]).most_common():
         spellings.setdefault(label_name(name), IGNORE if label_name(name) == IGNORE else name)
     spellings.pop("background", None)
-    return {name: frozenset({value}) for value, name in enumerate(sorted(spellings.values(), key=str.lower), 1)}
+    labels = {name: frozenset({value}) for value, name in enumerate(sorted(spellings.values(), key=str.lower), 1)}
+    declared = set(map(label_name, description.undrawn))
+    named_by = {name: frozenset(holders[key]) for key, name in spellings.items() if key not in declared}
+    return replace(folder, labels=labels, named_by=named_by)
+
+
+def _is_stray(case: Case, name: str, holders: set[str]) -> bool:
+    return name in case.masks and len(holders) == 1 and label_name(name) != IGNORE

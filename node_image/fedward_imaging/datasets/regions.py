@@ -28,8 +28,15 @@ def region_names(data: Data) -> tuple[str, ...]:
     return tuple(sorted(data.regions) if data.regions else BRATS_REGIONS)
 
 
-def region_codes(labels: Labels, data: Data) -> tuple[NDArray[np.unsignedinteger[Any]], NDArray[np.uint8]]:
+def region_codes(
+    labels: Labels, data: Data, *, may_list: bool = True
+) -> tuple[NDArray[np.unsignedinteger[Any]], NDArray[np.uint8]]:
     """Number the parts into which the job's regions divide a label map; part 0 is in no region.
+
+    Args:
+        labels: the data set's, or a scan's legend.
+        data: the job's section.
+        may_list: whether an error may list the labels; one that is named after a file may name a patient.
 
     Returns:
         The part of each label value (65536; uint8, or uint16 for more than 255 parts), and whether a part belongs to
@@ -38,9 +45,9 @@ def region_codes(labels: Labels, data: Data) -> tuple[NDArray[np.unsignedinteger
     Raises:
         RefusedError: LABEL_CONVENTION if the data set does not name the labels.
     """
-    regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data)]
+    regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data, may_list)]
     if not data.regions and not set() < regions[2] < regions[1] < regions[0]:
-        detail = f"{_known(labels)}, which is no brain tumour; set data.regions to what to segment"
+        detail = f"{_known(labels, may_list)}, which is no brain tumour; set data.regions to what to segment"
         raise RefusedError(Reason.LABEL_CONVENTION, detail)
     rows: dict[int, bytearray] = defaultdict(lambda: bytearray(len(regions)))
     for index, values in enumerate(regions):
@@ -57,10 +64,11 @@ def region_codes(labels: Labels, data: Data) -> tuple[NDArray[np.unsignedinteger
 
 def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
     """Return for each region whether it has a label that the site has not drawn."""
-    return tuple(any(name in folder.undrawn for name in names) for names in _region_labels(folder.labels, data))
+    regions = _region_labels(folder.labels, data, may_list=not folder.named_by)
+    return tuple(any(name in folder.undrawn for name in names) for names in regions)
 
 
-def _region_labels(labels: Labels, data: Data) -> list[list[str]]:
+def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]]:
     """Return each region's labels in the data set's spelling."""
     spellings = defaultdict(list)
     for name in labels:
@@ -72,14 +80,17 @@ def _region_labels(labels: Labels, data: Data) -> list[list[str]]:
         found = []
         for name in data.regions[region]:
             if label_name(name) not in spellings:
-                raise RefusedError(Reason.LABEL_CONVENTION, f"data.regions.{region} names {name!r}; {_known(labels)}")
+                detail = f"data.regions.{region} names {name!r}; {_known(labels, may_list)}"
+                raise RefusedError(Reason.LABEL_CONVENTION, detail)
             # Synonyms such as necrosis and non-enhancing tumour stay apart where a data set has both.
             found += [name] if name in labels else spellings[label_name(name)]
         regions.append(found)
     return regions
 
 
-def _known(labels: Labels) -> str:
+def _known(labels: Labels, may_list: bool) -> str:
+    if not may_list:
+        return "the data set's labels are what `fedward data check` lists at the site"
     return f"the data set's labels are {', '.join(list(labels)[:10])}"
 
 

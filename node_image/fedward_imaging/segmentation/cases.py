@@ -50,8 +50,9 @@ def load_cases(folders: Sequence[Path], plan: Plan, threads: int, cache_folder: 
     """
     preparation = _Preparation(plan, Cache(cache_folder))
     splits = [load(folder, plan.data, plan.seed, preparation.of_folder, threads) for folder in folders]
-    if preparation.overlap:
-        detail = f"the regions {' and '.join(preparation.overlap)} overlap; set training.activation to sigmoid"
+    used = [item for split in splits for item in split.training + split.validation]
+    if overlap := next(filter(None, map(preparation.overlaps.get, used)), None):
+        detail = f"the regions {' and '.join(overlap)} overlap; set training.activation to sigmoid"
         raise RefusedError(Reason.LABEL_CONVENTION, detail)
     if preparation.uncached:
         _log.warning("the cache has no room for %d cases, which slows training; free disk space", preparation.uncached)
@@ -91,14 +92,14 @@ class _Preparation:
     """Prepares cases while they are checked. MONAI's data sets would read every case a second time.
 
     Attributes:
-        overlap: two regions that share a voxel although the job uses softmax.
+        overlaps: for a case, two regions that share a voxel although the job uses softmax.
         uncached: number of cases for which the cache had no room.
     """
 
     def __init__(self, plan: Plan, cache: Cache) -> None:
         self._plan = plan
         self._cache = cache
-        self.overlap: list[str] = []
+        self.overlaps: dict[Item, list[str]] = {}
         self.uncached = 0
 
     def of_folder(self, folder: Folder) -> Callable[[Case, Scan], Item]:
@@ -108,19 +109,25 @@ class _Preparation:
             RefusedError: LABEL_CONVENTION if the folder lacks the job's labels.
         """
         data = self._plan.data
-        region_codes(folder.labels, data)
+        region_codes(folder.labels, data, may_list=not folder.named_by)
         if all(undrawn_regions(folder, data)):
             detail = "the data set declares all regions of the job as undrawn; leave this site out of the job"
             raise RefusedError(Reason.LABEL_CONVENTION, detail)
         numbers = itertools.count()
 
-        def keep(case: Case, scan: Scan) -> Item:
-            arrays, geometry = self._prepare(scan, folder)
+        def store(case: Case, arrays: Arrays, geometry: dict[str, Any]) -> Item:
             if next(numbers) < self._plan.training.cache_rate * len(folder.cases):
                 if read := self._cache.keep(arrays):
                     return lambda: _item(read(), geometry)
                 self.uncached += 1
             return lambda: _item(*self._prepare(read_case(folder, case, wanted_channels(data)), folder))
+
+        def keep(case: Case, scan: Scan) -> Item:
+            arrays, geometry = self._prepare(scan, folder)
+            item = store(case, arrays, geometry)
+            if is_softmax(self._plan):
+                self.overlaps[item] = self._find_overlap(arrays["parts"][arrays["counts"] > 0])
+            return item
 
         return keep
 
@@ -131,8 +138,6 @@ class _Preparation:
         label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
         centres = [_spread(np.flatnonzero(label == part)) for part in range(len(parts))]
         counts = np.array([len(each) for each in centres])
-        if is_softmax(self._plan):
-            self._find_overlap(parts[counts > 0])
         arrays = {
             "image": prepared.image.numpy(),
             "label": label,
@@ -143,11 +148,12 @@ class _Preparation:
         }
         return arrays, {"spacing": prepared.spacing, "origin": prepared.origin}
 
-    def _find_overlap(self, parts: NDArray[np.uint8]) -> None:
+    def _find_overlap(self, parts: NDArray[np.uint8]) -> list[str]:
         for part in parts:
             names = list(itertools.compress(region_names(self._plan.data), part == INSIDE))
             if len(names) > 1:
-                self.overlap = names[:2]
+                return names[:2]
+        return []
 
 
 def _spread(indices: NDArray[np.intp]) -> NDArray[np.intp]:

@@ -28,16 +28,6 @@ _LARGEST_VOLUME = 3000.0
 _Cases = Sequence[MeasuredCase]
 
 
-def of_common_dimensions(cases: _Cases) -> tuple[list[MeasuredCase], list[Notice]]:
-    """Return the 2D or the 3D cases, whichever are more, and a warning about the others."""
-    flat = [case for case in cases if len(case.measurement.spacing) == 2]
-    volumes = [case for case in cases if len(case.measurement.spacing) == 3]
-    fewer, more = sorted([flat, volumes], key=len)
-    message = f"the data set mixes 2D images ({len(flat)}) and 3D volumes ({len(volumes)})"
-    remedy = "A job trains on one kind; move the other to a data set of its own."
-    return more, list(_about(fewer, NoticeCode.DIMENSIONS_MIXED, message, remedy))
-
-
 def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str], cases: _Cases) -> list[Notice]:
     """Check intensities, labels and spacing of cases that are all 2D or all 3D; `targets` are the labels to learn."""
     if not cases:

@@ -12,12 +12,13 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedward_imaging.datasets.brats import RELEASES
+from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
 from fedward_imaging.datasets.notices import Notice, notices_of
 from fedward_imaging.measurements import Measurement, measure
 from fedward_imaging.statistics import MeasuredCase, summarise
-from fedward_imaging.survey.plausibility import implausible, of_common_dimensions
+from fedward_imaging.survey.plausibility import implausible
 from fedward_protocol.inspection import Inspection, Problem
 from fedward_protocol.labels import label_name
 from fedward_protocol.notices import NoticeCode
@@ -66,7 +67,7 @@ def survey(
     layout: str = "auto",
     seed: int = 0,
     threads: int = 1,
-    min_cases: int = 1,
+    min_cases: int = 0,
     progress: Callable[[int], None] | None = None,
 ) -> Survey:
     """Read every case once. Memory holds one scan for each thread, and a few kilobytes for each case.
@@ -77,7 +78,7 @@ def survey(
         layout: as `data.format`, which takes precedence unless it is auto.
         seed: of the split.
         threads: number of cases read at a time; the result does not depend on it.
-        min_cases: no value in the statistics is taken over fewer patients.
+        min_cases: no value in the statistics is taken over fewer patients; 0 if they stay at the site.
         progress: called with the number of all cases after each one that was measured.
 
     Raises:
@@ -101,16 +102,15 @@ def survey(
         return measurement
 
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
-    checked = check(folder, channels, keep, threads)
+    checked = with_common_dimensions(check(folder, channels, keep, threads))
     sides = split_cases(folder, checked, data, seed)
     patients = case_patients(folder, data, checked)
-    used = [
+    cases = [
         MeasuredCase(each.case.name, patient, each.kept)
         for each, patient, side in zip(checked, patients, sides, strict=True)
         if side and each.kept is not None
     ]
-    cases, mixed = of_common_dimensions(used)
-    notices = [*notices_of(folder, checked, data), *mixed, *implausible(folder, channels, targets, cases)]
+    notices = [*notices_of(folder, checked, data), *implausible(folder, channels, targets, cases)]
     try:
         statistics = summarise(folder, channels, cases, min_cases)
     except ValidationError as error:

@@ -123,7 +123,6 @@ def test_hounsfield_units_need_both_the_name_and_the_values(tmp_path, channel, c
         ({"spacing": (1, 1, 5)}, ["SpacingMixed"]),
         ({"spacing": (0.001,) * 3}, ["SpacingMixed", "SpacingImplausible"]),
         ({"mask": 0 * liver()}, ["LabelMapEmpty"]),
-        ({"mask": liver()[..., 8:9]}, ["DimensionsMixed"]),
     ],
 )
 def test_one_odd_case_is_found_and_does_not_move_the_window(tmp_path, odd, codes):
