@@ -115,7 +115,7 @@ def test_segment_names_keep_their_letters(tmp_path):
     assert list(find_cases(tmp_path).labels) == ["Ödem 肝"]
 
 
-@pytest.mark.skipif("FEDWARD_TEST_DATA" not in os.environ, reason="needs real data")
+@pytest.mark.skipif("FEDWARD_TEST_DATA" not in os.environ, reason="set FEDWARD_TEST_DATA")
 @pytest.mark.parametrize("name", ["Segmentation.seg.nrrd", "SegmentationOverlapping.seg.nrrd"])
 def test_real_slicer_files_have_their_known_sizes(name, tmp_path):
     for file in ("CTChest4.nrrd", name):
