@@ -96,6 +96,8 @@ def test_a_planned_job_keeps_its_meaning_and_can_be_applied_again_but_not_change
         "training.optimizer.lr": 0.1,
         "model.network.args.init_filters": 16,
         "model.auto": {},
+        "aggregation.secure": True,
+        "aggregation.algorithm": "Median",
     }
     for path, value in changes.items():
         with pytest.raises(ClusterError, match="immutable"):
@@ -104,6 +106,6 @@ def test_a_planned_job_keeps_its_meaning_and_can_be_applied_again_but_not_change
 
 def test_setting_a_default_changes_an_automatic_job(run):
     run(["apply", "-f", "-"], json.dumps(AUTOMATIC))
-    write_status(run, "fjob", "automatic", planDigest="a" * 64)
+    assert "aggregation" not in write_status(run, "fjob", "automatic", planDigest="a" * 64)
     with pytest.raises(ClusterError, match="immutable"):
         run(["apply", "-f", "-"], json.dumps(changed(AUTOMATIC, {"spec.training.batchSize": 1})))

@@ -173,7 +173,14 @@ def _variant_rules(tag: str, variants: Mapping[str, Schema]) -> Iterator[Schema]
 _MUTABLE = ("suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
 """Fields of a job that may change after its plan is made, because they are not in the plan."""
 
-_CONFIGURED = ("spec.model.network.name", "spec.data", "spec.training", "spec.rounds.deadline", "spec.evaluation")
+_CONFIGURED = (
+    "spec.model.network.name",
+    "spec.data",
+    "spec.training",
+    "spec.rounds.deadline",
+    "spec.evaluation",
+    "spec.aggregation",
+)
 """Fields that `model.auto` may choose. The operator applies their defaults: a stored one would count as the user's."""
 
 _MUTABLE_OF_SITE_JOB = ("suspend", "attempt", "aggregator")
@@ -219,16 +226,22 @@ def _overlaps(path: str, others: tuple[str, ...]) -> bool:
     return any(f"{path}.".startswith(f"{other}.") or other.startswith(f"{path}.") for other in others)
 
 
+def _is_section(schema: Schema) -> bool:
+    """Return whether an object's fields are set one by one; a union, which has rules for its variants, is one value."""
+    return "properties" in schema and "x-kubernetes-validations" not in schema
+
+
 def _remove_defaults(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> None:
-    """Move the defaults of these fields into their descriptions; an object's default becomes the empty one."""
+    """Move the defaults of these fields into their descriptions; a section's default becomes the empty one."""
     if not _overlaps(path, undefaulted):
         return
-    for name, field in schema.get("properties", {}).items():
-        _remove_defaults(field, f"{path}.{name}", undefaulted)
+    if _is_section(schema):
+        for name, field in schema["properties"].items():
+            _remove_defaults(field, f"{path}.{name}", undefaulted)
     if "default" not in schema:
         return
     default = schema.pop("default")
-    if "properties" in schema:
+    if _is_section(schema):
         schema["default"] = {}
     elif default != "":
         schema["description"] += f". Default: {json.dumps(default)}"
@@ -246,13 +259,25 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
     new = f"self.{path}"
     old = f"oldSelf.{path}"
     equal = f"{new} == {old}"
-    if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and "properties" in schema:
+    if _overlaps(path, (*undefaulted, *deprecated.IGNORED)) and _is_section(schema):
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
         # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
-        is_default = f"!has(self.spec.model.auto) && (has({new}) ? {new} : {old}) == {json.dumps(schema['default'])}"
+        is_default = (
+            f"!has(self.spec.model.auto) && (has({new}) ? {_is_default(schema, new)} : {_is_default(schema, old)})"
+        )
         return f"(has({new}) == has({old}) ? !has({new}) || {equal} : {is_default})"
     return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"
+
+
+def _is_default(schema: Schema, field: str) -> str:
+    default = schema["default"]
+    if "properties" not in schema:
+        return f"{field} == {json.dumps(default)}"
+    return " && ".join(
+        f"{field}.{name} == {json.dumps(default[name])}" if name in default else f"!has({field}.{name})"
+        for name in schema["properties"]
+    )
 
 
 KINDS = (

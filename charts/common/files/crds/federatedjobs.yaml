@@ -571,9 +571,7 @@ spec:
                     maxLength: 32
                 default: {}
               aggregation:
-                description: How updates are combined
-                default:
-                  algorithm: FedAvg
+                description: 'How updates are combined. Default: {"algorithm": "FedAvg"}'
                 type: object
                 properties:
                   algorithm:
@@ -1171,8 +1169,8 @@ spec:
             || self.spec.model.auto == oldSelf.spec.model.auto)) && (has(self.spec.model.network) == has(oldSelf.spec.model.network)
             && (!has(self.spec.model.network) || (has(self.spec.model.network.name) == has(oldSelf.spec.model.network.name)
             ? !has(self.spec.model.network.name) || self.spec.model.network.name == oldSelf.spec.model.network.name : !has(self.spec.model.auto)
-            && (has(self.spec.model.network.name) ? self.spec.model.network.name : oldSelf.spec.model.network.name) == "SegResNet")
-            && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args) && (!has(self.spec.model.network.args)
+            && (has(self.spec.model.network.name) ? self.spec.model.network.name == "SegResNet" : oldSelf.spec.model.network.name
+            == "SegResNet")) && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args) && (!has(self.spec.model.network.args)
             || self.spec.model.network.args == oldSelf.spec.model.network.args)))) && (has(self.spec.model.bundle) == has(oldSelf.spec.model.bundle)
             && (!has(self.spec.model.bundle) || self.spec.model.bundle == oldSelf.spec.model.bundle)) && (has(self.spec.model.script)
             == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script == oldSelf.spec.model.script))
@@ -1182,119 +1180,129 @@ spec:
             (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset)
             || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format) == has(oldSelf.spec.data.format)
             ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format : !has(self.spec.model.auto)
-            && (has(self.spec.data.format) ? self.spec.data.format : oldSelf.spec.data.format) == "auto") && (has(self.spec.data.modalities)
+            && (has(self.spec.data.format) ? self.spec.data.format == "auto" : oldSelf.spec.data.format == "auto")) && (has(self.spec.data.modalities)
             == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities
-            : !has(self.spec.model.auto) && (has(self.spec.data.modalities) ? self.spec.data.modalities : oldSelf.spec.data.modalities)
-            == ["t1c", "t1n", "t2w", "t2f"]) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions)
-            || self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
-            && (!has(self.spec.data.patientPattern) || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern))
-            && (has(self.spec.data.validationFraction) == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction)
-            || self.spec.data.validationFraction == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
-            ? self.spec.data.validationFraction : oldSelf.spec.data.validationFraction) == 0.2) && (has(self.spec.data.unreadableCases)
+            : !has(self.spec.model.auto) && (has(self.spec.data.modalities) ? self.spec.data.modalities == ["t1c", "t1n",
+            "t2w", "t2f"] : oldSelf.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"])) && (has(self.spec.data.regions)
+            == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions) || self.spec.data.regions == oldSelf.spec.data.regions))
+            && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern) && (!has(self.spec.data.patientPattern)
+            || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern)) && (has(self.spec.data.validationFraction)
+            == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction) || self.spec.data.validationFraction
+            == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
+            ? self.spec.data.validationFraction == 0.2 : oldSelf.spec.data.validationFraction == 0.2)) && (has(self.spec.data.unreadableCases)
             == has(oldSelf.spec.data.unreadableCases) ? !has(self.spec.data.unreadableCases) || self.spec.data.unreadableCases
             == oldSelf.spec.data.unreadableCases : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases
-            : oldSelf.spec.data.unreadableCases) == "skip") && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
+            == "skip" : oldSelf.spec.data.unreadableCases == "skip")) && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
             && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)))) && (has(self.spec.sites)
             == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.seed)
             == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
             == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
             ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
-            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs : oldSelf.spec.training.localEpochs)
-            == 2) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
+            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
+            == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
             || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
             has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
-            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal : oldSelf.spec.training.proximal)
-            == 0.0) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
+            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
+            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
             || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
-            ? self.spec.training.batchSize : oldSelf.spec.training.batchSize) == 1) && (has(self.spec.training.optimizer)
+            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
             == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
             == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
             == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
-            ? self.spec.training.optimizer.name : oldSelf.spec.training.optimizer.name) == "Adam") && (has(self.spec.training.optimizer.lr)
+            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
             == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
             == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
-            self.spec.training.optimizer.lr : oldSelf.spec.training.optimizer.lr) == 0.0001) && (has(self.spec.training.optimizer.weightDecay)
+            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
             == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
             == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
-            ? self.spec.training.optimizer.weightDecay : oldSelf.spec.training.optimizer.weightDecay) == 0.0) && (has(self.spec.training.optimizer.schedule)
+            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
             == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
-            ? self.spec.training.optimizer.schedule : oldSelf.spec.training.optimizer.schedule) == "constant"))) && (has(self.spec.training.loss)
-            == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss == oldSelf.spec.training.loss
-            : !has(self.spec.model.auto) && (has(self.spec.training.loss) ? self.spec.training.loss : oldSelf.spec.training.loss)
-            == "DiceFocal") && (has(self.spec.training.amp) == has(oldSelf.spec.training.amp) ? !has(self.spec.training.amp)
-            || self.spec.training.amp == oldSelf.spec.training.amp : !has(self.spec.model.auto) && (has(self.spec.training.amp)
-            ? self.spec.training.amp : oldSelf.spec.training.amp) == true) && (has(self.spec.training.patch) == has(oldSelf.spec.training.patch)
-            ? !has(self.spec.training.patch) || self.spec.training.patch == oldSelf.spec.training.patch : !has(self.spec.model.auto)
-            && (has(self.spec.training.patch) ? self.spec.training.patch : oldSelf.spec.training.patch) == [128, 128, 128])
-            && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing) && (!has(self.spec.training.spacing)
-            || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.cacheRate) == has(oldSelf.spec.training.cacheRate)
-            ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate == oldSelf.spec.training.cacheRate : !has(self.spec.model.auto)
-            && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate : oldSelf.spec.training.cacheRate) == 1.0)
-            && (has(self.spec.training.weightCap) == has(oldSelf.spec.training.weightCap) && (!has(self.spec.training.weightCap)
-            || self.spec.training.weightCap == oldSelf.spec.training.weightCap)) && (has(self.spec.training.differentialPrivacy)
-            == has(oldSelf.spec.training.differentialPrivacy) && (!has(self.spec.training.differentialPrivacy) || (has(self.spec.training.differentialPrivacy.noiseMultiplier)
-            == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier) && (!has(self.spec.training.differentialPrivacy.noiseMultiplier)
-            || self.spec.training.differentialPrivacy.noiseMultiplier == oldSelf.spec.training.differentialPrivacy.noiseMultiplier))
-            && (has(self.spec.training.differentialPrivacy.targetEpsilon) == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon)
-            && (!has(self.spec.training.differentialPrivacy.targetEpsilon) || self.spec.training.differentialPrivacy.targetEpsilon
-            == oldSelf.spec.training.differentialPrivacy.targetEpsilon)) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
-            == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm) ? !has(self.spec.training.differentialPrivacy.maxGradNorm)
-            || self.spec.training.differentialPrivacy.maxGradNorm == oldSelf.spec.training.differentialPrivacy.maxGradNorm
-            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm) ? self.spec.training.differentialPrivacy.maxGradNorm
-            : oldSelf.spec.training.differentialPrivacy.maxGradNorm) == 1.0) && (has(self.spec.training.differentialPrivacy.delta)
-            == has(oldSelf.spec.training.differentialPrivacy.delta) ? !has(self.spec.training.differentialPrivacy.delta) ||
-            self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta : !has(self.spec.model.auto)
-            && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta : oldSelf.spec.training.differentialPrivacy.delta)
-            == 1e-05))) && (has(self.spec.training.activation) == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation)
-            || self.spec.training.activation == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization)
-            == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization) || self.spec.training.normalization
-            == oldSelf.spec.training.normalization)) && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror)
-            && (!has(self.spec.training.mirror) || self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation)
-            == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability)
-            == has(oldSelf.spec.training.augmentation.probability) ? !has(self.spec.training.augmentation.probability) ||
-            self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability : !has(self.spec.model.auto)
-            && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability : oldSelf.spec.training.augmentation.probability)
-            == 0.2) && (has(self.spec.training.augmentation.rotation) == has(oldSelf.spec.training.augmentation.rotation)
-            ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation == oldSelf.spec.training.augmentation.rotation
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.rotation) ? self.spec.training.augmentation.rotation
-            : oldSelf.spec.training.augmentation.rotation) == 0.0) && (has(self.spec.training.augmentation.scaling) == has(oldSelf.spec.training.augmentation.scaling)
-            ? !has(self.spec.training.augmentation.scaling) || self.spec.training.augmentation.scaling == oldSelf.spec.training.augmentation.scaling
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.scaling) ? self.spec.training.augmentation.scaling
-            : oldSelf.spec.training.augmentation.scaling) == 0.0) && (has(self.spec.training.augmentation.gamma) == has(oldSelf.spec.training.augmentation.gamma)
-            ? !has(self.spec.training.augmentation.gamma) || self.spec.training.augmentation.gamma == oldSelf.spec.training.augmentation.gamma
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.gamma) ? self.spec.training.augmentation.gamma
-            : oldSelf.spec.training.augmentation.gamma) == 0.0) && (has(self.spec.training.augmentation.noise) == has(oldSelf.spec.training.augmentation.noise)
-            ? !has(self.spec.training.augmentation.noise) || self.spec.training.augmentation.noise == oldSelf.spec.training.augmentation.noise
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.noise) ? self.spec.training.augmentation.noise
-            : oldSelf.spec.training.augmentation.noise) == 0.0) && (has(self.spec.training.augmentation.intensity) == has(oldSelf.spec.training.augmentation.intensity)
-            ? !has(self.spec.training.augmentation.intensity) || self.spec.training.augmentation.intensity == oldSelf.spec.training.augmentation.intensity
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity) ? self.spec.training.augmentation.intensity
-            : oldSelf.spec.training.augmentation.intensity) == 0.1))) && (has(self.spec.training.foregroundFraction) == has(oldSelf.spec.training.foregroundFraction)
-            && (!has(self.spec.training.foregroundFraction) || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction))
-            && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps)
-            || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
-            && (!has(self.spec.rounds) || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count)
-            || self.spec.rounds.count == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience)
-            && (!has(self.spec.rounds.patience) || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum)
-            == has(oldSelf.spec.rounds.quorum) && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum))
-            && (has(self.spec.rounds.minSites) == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) ||
-            self.spec.rounds.minSites == oldSelf.spec.rounds.minSites)) && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline)
-            ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto)
-            && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline : oldSelf.spec.rounds.deadline) == "30m") && (has(self.spec.rounds.grace)
-            == has(oldSelf.spec.rounds.grace) && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace))))
-            && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation) && (!has(self.spec.aggregation) || self.spec.aggregation
-            == oldSelf.spec.aggregation)) && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy)
-            || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) &&
-            (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every) ? !has(self.spec.evaluation.every)
-            || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto) && (has(self.spec.evaluation.every)
-            ? self.spec.evaluation.every : oldSelf.spec.evaluation.every) == 1) && (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric)
-            ? !has(self.spec.evaluation.metric) || self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto)
-            && (has(self.spec.evaluation.metric) ? self.spec.evaluation.metric : oldSelf.spec.evaluation.metric) == "") &&
-            (has(self.spec.evaluation.direction) == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction)
-            || self.spec.evaluation.direction == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction)
-            ? self.spec.evaluation.direction : oldSelf.spec.evaluation.direction) == "maximize") && (has(self.spec.evaluation.maxMetrics)
-            == has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
+            ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
+            && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss
+            == oldSelf.spec.training.loss : !has(self.spec.model.auto) && (has(self.spec.training.loss) ? self.spec.training.loss
+            == "DiceFocal" : oldSelf.spec.training.loss == "DiceFocal")) && (has(self.spec.training.amp) == has(oldSelf.spec.training.amp)
+            ? !has(self.spec.training.amp) || self.spec.training.amp == oldSelf.spec.training.amp : !has(self.spec.model.auto)
+            && (has(self.spec.training.amp) ? self.spec.training.amp == true : oldSelf.spec.training.amp == true)) && (has(self.spec.training.patch)
+            == has(oldSelf.spec.training.patch) ? !has(self.spec.training.patch) || self.spec.training.patch == oldSelf.spec.training.patch
+            : !has(self.spec.model.auto) && (has(self.spec.training.patch) ? self.spec.training.patch == [128, 128, 128] :
+            oldSelf.spec.training.patch == [128, 128, 128])) && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing)
+            && (!has(self.spec.training.spacing) || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.cacheRate)
+            == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate ==
+            oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate
+            == 1.0 : oldSelf.spec.training.cacheRate == 1.0)) && (has(self.spec.training.weightCap) == has(oldSelf.spec.training.weightCap)
+            && (!has(self.spec.training.weightCap) || self.spec.training.weightCap == oldSelf.spec.training.weightCap)) &&
+            (has(self.spec.training.differentialPrivacy) == has(oldSelf.spec.training.differentialPrivacy) && (!has(self.spec.training.differentialPrivacy)
+            || (has(self.spec.training.differentialPrivacy.noiseMultiplier) == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier)
+            && (!has(self.spec.training.differentialPrivacy.noiseMultiplier) || self.spec.training.differentialPrivacy.noiseMultiplier
+            == oldSelf.spec.training.differentialPrivacy.noiseMultiplier)) && (has(self.spec.training.differentialPrivacy.targetEpsilon)
+            == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon) && (!has(self.spec.training.differentialPrivacy.targetEpsilon)
+            || self.spec.training.differentialPrivacy.targetEpsilon == oldSelf.spec.training.differentialPrivacy.targetEpsilon))
+            && (has(self.spec.training.differentialPrivacy.maxGradNorm) == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm)
+            ? !has(self.spec.training.differentialPrivacy.maxGradNorm) || self.spec.training.differentialPrivacy.maxGradNorm
+            == oldSelf.spec.training.differentialPrivacy.maxGradNorm : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
+            ? self.spec.training.differentialPrivacy.maxGradNorm == 1.0 : oldSelf.spec.training.differentialPrivacy.maxGradNorm
+            == 1.0)) && (has(self.spec.training.differentialPrivacy.delta) == has(oldSelf.spec.training.differentialPrivacy.delta)
+            ? !has(self.spec.training.differentialPrivacy.delta) || self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta
+            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta
+            == 1e-05 : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)))) && (has(self.spec.training.activation)
+            == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation) || self.spec.training.activation
+            == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization) == has(oldSelf.spec.training.normalization)
+            && (!has(self.spec.training.normalization) || self.spec.training.normalization == oldSelf.spec.training.normalization))
+            && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror) && (!has(self.spec.training.mirror) ||
+            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation)
+            && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability)
+            ? !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability
+            == 0.2 : oldSelf.spec.training.augmentation.probability == 0.2)) && (has(self.spec.training.augmentation.rotation)
+            == has(oldSelf.spec.training.augmentation.rotation) ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation
+            == oldSelf.spec.training.augmentation.rotation : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.rotation)
+            ? self.spec.training.augmentation.rotation == 0.0 : oldSelf.spec.training.augmentation.rotation == 0.0)) && (has(self.spec.training.augmentation.scaling)
+            == has(oldSelf.spec.training.augmentation.scaling) ? !has(self.spec.training.augmentation.scaling) || self.spec.training.augmentation.scaling
+            == oldSelf.spec.training.augmentation.scaling : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.scaling)
+            ? self.spec.training.augmentation.scaling == 0.0 : oldSelf.spec.training.augmentation.scaling == 0.0)) && (has(self.spec.training.augmentation.gamma)
+            == has(oldSelf.spec.training.augmentation.gamma) ? !has(self.spec.training.augmentation.gamma) || self.spec.training.augmentation.gamma
+            == oldSelf.spec.training.augmentation.gamma : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.gamma)
+            ? self.spec.training.augmentation.gamma == 0.0 : oldSelf.spec.training.augmentation.gamma == 0.0)) && (has(self.spec.training.augmentation.noise)
+            == has(oldSelf.spec.training.augmentation.noise) ? !has(self.spec.training.augmentation.noise) || self.spec.training.augmentation.noise
+            == oldSelf.spec.training.augmentation.noise : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.noise)
+            ? self.spec.training.augmentation.noise == 0.0 : oldSelf.spec.training.augmentation.noise == 0.0)) && (has(self.spec.training.augmentation.intensity)
+            == has(oldSelf.spec.training.augmentation.intensity) ? !has(self.spec.training.augmentation.intensity) || self.spec.training.augmentation.intensity
+            == oldSelf.spec.training.augmentation.intensity : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity)
+            ? self.spec.training.augmentation.intensity == 0.1 : oldSelf.spec.training.augmentation.intensity == 0.1)))) &&
+            (has(self.spec.training.foregroundFraction) == has(oldSelf.spec.training.foregroundFraction) && (!has(self.spec.training.foregroundFraction)
+            || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps)
+            == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
+            == oldSelf.spec.training.warmupSteps)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
+            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
+            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
+            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
+            == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
+            && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline
+            == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto) && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline
+            == "30m" : oldSelf.spec.rounds.deadline == "30m")) && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace)
+            && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation)
+            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation
+            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure)
+            && !has(self.spec.aggregation.serverLearningRate) && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2)
+            && !has(self.spec.aggregation.tau) && !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine)
+            && !has(self.spec.aggregation.keep) && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim)
+            : oldSelf.spec.aggregation.algorithm == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate)
+            && !has(oldSelf.spec.aggregation.beta1) && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau)
+            && !has(oldSelf.spec.aggregation.serverMomentum) && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep)
+            && !has(oldSelf.spec.aggregation.maxNorm) && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy)
+            == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation)
+            == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every)
+            ? !has(self.spec.evaluation.every) || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto)
+            && (has(self.spec.evaluation.every) ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) &&
+            (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) ||
+            self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric)
+            ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric == "")) && (has(self.spec.evaluation.direction)
+            == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction) || self.spec.evaluation.direction
+            == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction) ? self.spec.evaluation.direction
+            == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics) ==
+            has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
             == oldSelf.spec.evaluation.maxMetrics)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
             || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
             (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
