@@ -11,10 +11,11 @@ nav:
   - Researchers:
       - Training programs: training-programs.md
       - Jobs: researcher.md
-      - Automatic configuration: configuration.md
       - Data: data.md
-      - Predict: predict.md
       - Check and split data: data-check.md
+      - Automatic configuration: configuration.md
+      - The segmentation task: segmentation.md
+      - Predict: predict.md
       - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md
   - Administrators:

@@ -10,7 +10,7 @@ from fedward_protocol.configuration.geometry import Geometry
 from fedward_protocol.configuration.pool import Pool
 from fedward_protocol.plan import Data
 
-_QUICK_WORK = 5.2e12
+_QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
 _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
@@ -140,7 +140,10 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     the advance by 1 / (1 - β).
     """
     has_noise = draft.is_private or bool(draft.get("privacy.filters"))
-    if not draft.is_quick or has_noise or rounds < _MOMENTUM_ROUNDS:
+    # Momentum can carry the running variances of batch normalisation below zero.
+    norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
+    has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
+    if not draft.is_quick or has_noise or not has_instance_norm or rounds < _MOMENTUM_ROUNDS:
         return
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
     momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
