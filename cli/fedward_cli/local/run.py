@@ -225,7 +225,7 @@ class _Run:
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
 
     async def _watch_disk(self) -> None:
-        """Report a full disk: the processes wait for space, and may not even be able to log that."""
+        """Report a full disk: the round stalls, and the processes may not even be able to log that."""
         was_full = False
         while True:
             shortage = disk_shortage(self.folder.out, self.history.status.latest.nbytes)
