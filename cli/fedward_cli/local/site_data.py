@@ -16,9 +16,8 @@ from fedward_protocol.reasons import RefusedError, describe
 from fedward_protocol.statistics import Statistics
 
 if TYPE_CHECKING:
-    from fedward_imaging.datasets.notices import Notice
-
     from fedward_cli.job_file import JobFile
+    from fedward_imaging.datasets.notices import Notice
 
 _MAX_THREADS = 4
 """Each holds a scan in memory."""
