@@ -3,7 +3,7 @@
 # (CycloneDX) of each image, and SHA256SUMS.
 #
 # Needs helm, and what scripts/images.sh needs. The charts pull images from IMAGE_REGISTRY unless told otherwise.
-# Their alerts link to RUNBOOK_URL/docs/alerts.md.
+# Their alerts link to RUNBOOK_URL/docs/alerts.md. CUDA12=1 adds the image trainer-cuda12.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -25,7 +25,13 @@ for chart in fedward-hub fedward-site; do
 done
 
 cd scripts/requirements
-for image in {operator:operator,aggregator:server,tracker:tracker,gateway:gateway,trainer:node}.txt ingress-proxy:/dev/null; do
+images=({operator:operator,aggregator:server,tracker:tracker,gateway:gateway,trainer:node}.txt ingress-proxy:/dev/null)
+if [ -n "${CUDA12:-}" ]; then
+  # The locked NVIDIA libraries and the hashes of torch are those for CUDA 13.
+  grep -oE '^[a-z][^ ]*==[^ ]+' node.txt | grep -vE '^(triton==|nvidia-|cuda-)' >"$work/cuda12.txt"
+  images+=("trainer-cuda12:$work/cuda12.txt")
+fi
+for image in "${images[@]}"; do
   PYTHONWARNINGS=ignore cyclonedx-py requirements --pyproject ../../pyproject.toml --output-reproducible --output-format JSON \
     --output-file "../../dist/fedward-${image%:*}.cdx.json" "${image#*:}"
 done

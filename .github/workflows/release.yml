@@ -8,8 +8,23 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  installs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1  # v7.0.1
+        with:
+          fetch-depth: 0  # one installation clones this checkout
+          persist-credentials: false
+      - name: Install and use each extra
+        run: |
+          sudo rm -rf /usr/local/lib/android /usr/share/dotnet  # torch takes the room
+          make installs
+
   release:
-    needs: test
+    needs: [test, installs]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -24,8 +39,8 @@ jobs:
         run: |
           grep -x "version = \"${GITHUB_REF_NAME#v}\"" pyproject.toml
           echo "REGISTRY=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
-          sudo rm -rf /usr/local/lib/android /usr/share/dotnet  # the trainer image takes the room
-          sudo IMAGE_REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" \
+          sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache  # the trainer images take the room
+          sudo CUDA12=1 IMAGE_REGISTRY="ghcr.io/${GITHUB_REPOSITORY,,}" \
             RUNBOOK_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME" make release
       - name: Publish images and charts
         run: |
