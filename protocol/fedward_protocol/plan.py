@@ -669,7 +669,8 @@ class Evaluation(Frozen):
             Field(
                 ge=MOST_METRICS,
                 le=2 * MOST_REGIONS + MOST_METRICS,
-                description="Metrics that a site may report; 64 if left out. The built-in task has two for each region",
+                description="Metrics that a site may report; 64 if left out. Only the built-in task may have more: "
+                "two for each region, plus three",
             ),
         ]
         | None
@@ -679,6 +680,11 @@ class Evaluation(Frozen):
     def most_metrics(self) -> int:
         """The number of metrics that a site may report."""
         return self.max_metrics or MOST_METRICS
+
+
+def needed_metrics(regions: int) -> int:
+    """Return the `evaluation.maxMetrics` with which the built-in task reports every score."""
+    return max(MOST_METRICS, 2 * regions + 3)
 
 
 class Transport(Frozen):
@@ -723,6 +729,11 @@ class Plan(Frozen):
         if self.aggregation.is_secure and self.rounds.quorum < secure_quorum(len(self.sites)):
             raise ValueError(f"secure aggregation needs a quorum of {secure_quorum(len(self.sites))}")
         return self
+
+    @property
+    def allowed_metrics(self) -> int:
+        """The largest `evaluation.maxMetrics` that hub and sites accept, because metrics leave without noise."""
+        return needed_metrics(len(self.data.regions or ())) if self.model.network else MOST_METRICS
 
     def canonical(self) -> bytes:
         """Return the bytes that the digest is taken over.

@@ -275,12 +275,12 @@ async def test_a_site_that_starts_late_begins_with_the_initial_local_tensors(tmp
 
 
 def test_as_many_metrics_as_the_job_allows_reach_the_result(tmp_path):
-    work = "task.submit(model, 3, {f'm{n:063}': n / 7 for n in range(1087)} | {'dice': 0.5}); continue"
+    work = "task.submit(model, 3, {f'm{n:063}': n / 7 for n in range(63)} | {'dice': 0.5}); continue"
     program = tmp_path / "train.py"
     program.write_text(SMALL.format(work=work))
-    settings = ("sites.names=[north]", "rounds.count=1", "evaluation.maxMetrics=1088")
+    settings = ("sites.names=[north]", "rounds.count=1")
     result = federate(tmp_path, overrides=settings, program=program)
-    assert len(result.metrics) == 1088
+    assert len(result.metrics) == 64
 
 
 def first_model(folder: Path, statement: str, processes: int) -> dict[str, np.ndarray]:

@@ -188,6 +188,12 @@ def resolve(
         transport=Transport.model_validate(spec.transport.model_dump()),
         active_deadline_s=spec.active_deadline_seconds,
     )
+    if evaluation.most_metrics > plan.allowed_metrics:
+        message = (
+            f"lower it to {plan.allowed_metrics}: metrics leave the sites without noise, so only the built-in task may "
+            "raise the limit, to two for each region plus three"
+        )
+        raise UnresolvableError(FieldError(("spec", "evaluation", "maxMetrics"), message))
     text = plan.canonical().decode()
     nbytes, escaped_nbytes = len(text.encode()), len(json.dumps(text, ensure_ascii=False).encode())
     if nbytes > _MAX_PLAN_NBYTES or escaped_nbytes > _MAX_SITE_JOB_NBYTES:

@@ -95,6 +95,9 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
         yield Rejected("ImageNotAllowed", text)
     yield from violates_privacy(plan, policy.privacy)
+    if plan.evaluation.most_metrics > plan.allowed_metrics:
+        text = f"the site reports at most {plan.allowed_metrics} metrics for this job; lower evaluation.maxMetrics"
+        yield Rejected("TooManyMetrics", text)
     yield from _exceeds_limits(job, policy)
     yield from _forbidden_tolerations(job, policy)
     if plan.model.local and policy.state_volume is not None and policy.state_volume.enabled is False:

@@ -13,7 +13,7 @@ from fedward_protocol.configuration.draft import ConfigurationError, Draft, show
 from fedward_protocol.configuration.pool import Pool
 from fedward_protocol.label_values import matching_labels, paint_regions
 from fedward_protocol.labels import label_name
-from fedward_protocol.plan import MOST_METRICS
+from fedward_protocol.plan import MOST_METRICS, needed_metrics
 from fedward_protocol.statistics import LabelStatistics, Statistics
 
 _LONGEST_NAME = 32
@@ -50,7 +50,7 @@ def choose_regions(draft: Draft, pool: Pool) -> int:
         raise ConfigurationError("the regions overlap, which softmax cannot predict; remove training.activation")
     draft.choose("training.loss", "DiceCE", "Dice weighs small regions, and cross-entropy keeps training stable")
 
-    metrics = 2 * len(values) + 3
+    metrics = needed_metrics(len(values))
     if metrics > MOST_METRICS:
         draft.choose("evaluation.maxMetrics", metrics, f"Dice and HD95 of {len(values)} regions, and their summaries")
     return len(values) + 1 if activation == "softmax" else len(values)

@@ -791,7 +791,8 @@ spec:
                     - minimize
                   maxMetrics:
                     type: integer
-                    description: Metrics that a site may report; 64 if left out. The built-in task has two for each region
+                    description: 'Metrics that a site may report; 64 if left out. Only the built-in task may have more: two
+                      for each region, plus three'
                     minimum: 64
                     maximum: 1088
                 default: {}

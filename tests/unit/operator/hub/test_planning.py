@@ -123,3 +123,10 @@ def test_a_quorum_is_reachable_and_never_below_what_the_job_asks_for(names, quor
         assert plan.rounds.quorum >= quorum
     else:
         assert plan.rounds.quorum * 100 >= int(quorum[:-1]) * len(plan.sites)
+
+
+def test_more_metrics_than_the_regions_need_are_refused():
+    data = {"dataset": "brats", "regions": {f"organ{n}": [f"organ{n}"] for n in range(40)}}
+    assert plan_of(job(["north"], data=data, evaluation={"maxMetrics": 83}), ["north"]).evaluation.most_metrics == 83
+    with pytest.raises(UnresolvableError, match=r"maxMetrics.*lower it to 83"):
+        plan_of(job(["north"], data=data, evaluation={"maxMetrics": 84}), ["north"])

@@ -19,7 +19,7 @@ from fedward_operator.site.admission import (
     parse_quantity,
     select,
 )
-from fedward_protocol.plan import Data, DifferentialPrivacy, Rounds, Training
+from fedward_protocol.plan import Data, DifferentialPrivacy, Evaluation, Model, Rounds, Script, Training
 
 INSTALLED = "example.org/trainer:1"
 
@@ -241,3 +241,14 @@ RESEARCH = {"key": "pool", "value": "research", "effect": "NoSchedule"}
 def test_a_job_tolerates_only_the_taints_that_the_policy_allows(allowed, requested, reason):
     job = site_job(podTemplate={"tolerations": [requested]})
     assert getattr(admit(job, policy(allowedTolerations=allowed), "image", None, NOW), "reason", None) == reason
+
+
+@pytest.mark.parametrize(
+    ("regions", "changes", "most"),
+    [(1, {}, 64), (31, {}, 65), (117, {}, 237), (117, {"model": Model(script=Script(files={"train.py": "pass"}))}, 64)],
+)
+def test_no_more_metrics_leave_than_the_built_in_task_needs(regions, changes, most):
+    data = Data(dataset="brats", regions={f"organ{n}": (f"organ{n}",) for n in range(regions)})
+    fits, exceeds = (plan_for(data=data, evaluation=Evaluation(max_metrics=n), **changes) for n in (most, most + 1))
+    assert isinstance(verdict(site_job(fits), policy()), Admitted)
+    assert verdict(site_job(exceeds), policy()).reason == "TooManyMetrics"
