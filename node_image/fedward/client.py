@@ -234,7 +234,16 @@ class Task:
             weights |= self._read_local()
         _load(model, weights)
 
-    def progress(self, fraction: float, *, loss: float = math.nan, cases: int = 0, stage: str = "train") -> None:
+    def progress(
+        self,
+        fraction: float,
+        *,
+        loss: float = math.nan,
+        cases: int = 0,
+        stage: str = "train",
+        data_wait: float | None = None,
+        amp_scale: float | None = None,
+    ) -> None:
         """Report progress to `fedward run`, `fedward watch` and Grafana. Calling it is optional.
 
         Args:
@@ -242,11 +251,15 @@ class Task:
             loss: of the last step.
             cases: training cases processed since the last call.
             stage: "evaluate" or "train".
+            data_wait: seconds spent waiting for data since the last call; stays in the hospital.
+            amp_scale: the factor on the loss in mixed precision; stays in the hospital.
         """
         self._enter(stage)
         if self._federation._is_main:
             numbers = {"fraction": float(fraction), "loss": float(loss), "cases": int(cases)}
-            self._federation._send(progress={"stage": stage, **numbers})
+            optional = {"data_wait": data_wait, "amp_scale": amp_scale}
+            numbers |= {name: float(value) for name, value in optional.items() if value is not None}
+            self._federation._send(progress={"stage": stage, "gpu_uuid": _gpu_uuid(), **numbers})
 
     def check_metrics(self, metrics: Mapping[str, Metric]) -> None:
         """Check the metrics' names. Call it before training; `submit` does it too.
@@ -256,7 +269,7 @@ class Task:
         """
         most = self._job.plan["evaluation"].get("maxMetrics") or MOST_METRICS
         if len(metrics) > most:
-            detail = f"the program reports {len(metrics)} metrics; a job takes {most}, or its evaluation.maxMetrics"
+            detail = f"the program reports {len(metrics)} metrics; a job takes {most}, so report fewer"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         for name in metrics:
             other = self._federation._metric_names.setdefault(metric_name(name), name)
@@ -476,3 +489,12 @@ def _check(own: Mapping[str, Any], expected: Mapping[str, Any]) -> None:
         if here != there:
             detail = f"{name} is {here} in the program's model and {there} in the federation's"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
+
+
+def _gpu_uuid() -> str | None:
+    """Return which GPU the program uses, without importing torch or starting CUDA."""
+    try:
+        cuda = sys.modules["torch"].cuda
+        return str(cuda.get_device_properties(cuda.current_device()).uuid) if cuda.is_initialized() else None
+    except (KeyError, AttributeError, RuntimeError):  # no torch, an old one, or a failing driver
+        return None

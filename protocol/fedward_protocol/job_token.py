@@ -16,7 +16,6 @@ from pydantic import (
     Field,
     StringConstraints,
     ValidationError,
-    field_validator,
     model_validator,
 )
 
@@ -39,7 +38,7 @@ _PURPOSES = {"token": _PURPOSE, "order": b"fedward work order 1\n"}
 Federation = Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
 Attempt = Annotated[int, Field(ge=1)]
 
-Export = Literal["casesPerSecond"]
+Export = Literal["casesPerSecond", "gpuUtilisation"]
 """A number on a trainer's progress that a hospital may let the hub see, and by default does not."""
 
 
@@ -98,7 +97,7 @@ class JobToken(Frozen):
     patient_budget: PatientBudget | None = Field(None, exclude_if=lambda value: value is None)
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
     """No metric, count or update from fewer cases leaves."""
-    exports: Annotated[tuple[Export, ...], Field(max_length=1)] = ()
+    exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """What the gateway passes on of the trainer's throughput."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
     not_before: AwareDatetime
@@ -116,11 +115,6 @@ class _WorkOrder(JobToken):
 
     token_id: Annotated[str, Field(min_length=1, max_length=64, alias="orderId")]
     required_filters: Annotated[tuple[Filter, ...], Field(max_length=16, alias="floor")] = ()
-
-    @field_validator("exports", mode="before")
-    @classmethod
-    def _without_gpu_utilisation(cls, exports: object) -> object:
-        return [each for each in exports if each != "gpuUtilisation"] if isinstance(exports, list) else exports
 
 
 def sign(token: JobToken, key: Ed25519PrivateKey) -> bytes:

@@ -80,6 +80,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
         _SITE,
     ),
     "site_cases_per_second": ("Training throughput; absent unless the hospital exports it", _SITE),
+    "site_gpu_utilisation_ratio": ("How busy the site's GPU is, 0 to 1; absent unless the hospital exports it", _SITE),
     "site_progress_ratio": ("How far the site is in the stage that it is in, 0 to 1", _SITE),
 }
 """Description and labels by name."""
@@ -147,6 +148,8 @@ def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:
         yield "site_progress_ratio", (name,), min(1.0, max(0.0, progress.fraction))
         if progress.throughput.HasField("cases_per_second") and 0 <= progress.throughput.cases_per_second < math.inf:
             yield "site_cases_per_second", (name,), progress.throughput.cases_per_second
+        if progress.throughput.HasField("gpu_utilisation") and 0 <= progress.throughput.gpu_utilisation <= 1:
+            yield "site_gpu_utilisation_ratio", (name,), progress.throughput.gpu_utilisation
 
 
 def _site_samples(name: str, state: JobState) -> Iterator[Sample]:

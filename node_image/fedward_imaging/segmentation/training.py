@@ -75,7 +75,8 @@ def train(
 
     network.train()
     saved_at = time.monotonic()
-    for count, crops in _load(cases, list(itertools.islice(batches, done, total)), plan, stepper.device):
+    waits: list[float] = []
+    for count, crops in _load(cases, list(itertools.islice(batches, done, total)), plan, stepper.device, waits):
         if task.stopped:
             return
         if done % steps_per_epoch == 0:
@@ -83,7 +84,9 @@ def train(
         done += 1
         loss = stepper.step(done, crops)
         loss_sum += loss
-        task.progress(done / total, loss=loss, cases=size if private else count)  # a Poisson sample's size is secret
+        reported = size if private else count  # a Poisson sample's size is secret
+        task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=stepper.amp_scale())
+        waits.clear()
         if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
             checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
             saved_at = time.monotonic()
@@ -91,7 +94,7 @@ def train(
 
 
 def _load(
-    cases: Sequence[Item], batches: list[list[tuple[int, int]]], plan: Plan, device: torch.device
+    cases: Sequence[Item], batches: list[list[tuple[int, int]]], plan: Plan, device: torch.device, waits: list[float]
 ) -> Iterator[tuple[int, Iterable[Crop]]]:
     """Yield each batch's size and crops. They are loaded singly, so that a large batch does not fill /dev/shm."""
     training = plan.training
@@ -102,9 +105,18 @@ def _load(
     ahead = min(room // workers, max(2, training.batch_size)) if workers else None
     indices = [index for batch in batches for index in batch]
     loader = DataLoader(dataset, workers, sampler=indices, collate_fn=list, prefetch_factor=ahead)
-    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in loader)
+    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in _timed(loader, waits))
     for batch in batches:
         yield len(batch), itertools.islice(crops, len(batch))
+
+
+def _timed(loader: Iterable[Any], waits: list[float]) -> Iterator[Any]:
+    """Yield the loader's items, and append the seconds that each took to `waits`."""
+    asked_at = time.monotonic()
+    for item in loader:
+        waits.append(time.monotonic() - asked_at)
+        yield item
+        asked_at = time.monotonic()
 
 
 class _Stepper:
@@ -124,6 +136,9 @@ class _Stepper:
         self._scaler = torch.amp.GradScaler(self.device.type, enabled=self._half == torch.float16)
         self._optimizer = _optimizer(network, plan.training, task.learning_rate)
         self._stateful: dict[str, Any] = {"network": network, "optimizer": self._optimizer, "scaler": self._scaler}
+
+    def amp_scale(self) -> float | None:
+        return self._scaler.get_scale() if self._scaler.is_enabled() else None
 
     def state(self) -> dict[str, Any]:
         return {name: each.state_dict() for name, each in self._stateful.items()}

@@ -19,7 +19,16 @@ from fedward_protocol.wire import federation_pb2 as pb
 _SOFTWARE = re.compile(r"[A-Za-z0-9 .+_-]{1,64}")
 _STAGES = frozenset({"fetch", "evaluate", "train", "submit", "wait"})
 _DIGEST_NBYTES = 32
-_MOST_CASES, _MOST_CASES_PER_SECOND = 2**53, 1e6
+_MOST_CASES = 2**53
+_MOST_THROUGHPUT = {
+    "cases": _MOST_CASES,
+    "cases_per_second": 1e6,
+    "data_wait_ratio": 1,
+    "gpu_memory_used": 2**50,
+    "gpu_memory_size": 2**50,
+    "gpu_utilisation": 1,
+    "amp_scale": 2**128,
+}
 
 
 def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
@@ -51,17 +60,15 @@ def progress(message: pb.Progress, exports: Collection[Export], min_cases: int) 
     measured = throughput(message.throughput)
     if "casesPerSecond" in exports and measured.HasField("cases_per_second"):
         leaving.throughput.cases_per_second = round(measured.cases_per_second, 3)
+    if "gpuUtilisation" in exports and measured.HasField("gpu_utilisation"):
+        leaving.throughput.gpu_utilisation = round(measured.gpu_utilisation, 3)
     return leaving
 
 
 def throughput(message: pb.Throughput) -> pb.Throughput:
     """Rebuild a trainer's throughput without numbers that are out of range."""
-    measured = pb.Throughput()
-    if message.HasField("cases") and message.cases <= _MOST_CASES:
-        measured.cases = message.cases
-    if message.HasField("cases_per_second") and 0 <= message.cases_per_second <= _MOST_CASES_PER_SECOND:
-        measured.cases_per_second = message.cases_per_second
-    return measured
+    valid = {field.name: value for field, value in message.ListFields() if 0 <= value <= _MOST_THROUGHPUT[field.name]}
+    return pb.Throughput(**valid)
 
 
 def evaluation(message: pb.Evaluation, min_cases: int, most_metrics: int = MOST_METRICS) -> pb.Evaluation:

@@ -63,6 +63,17 @@ class Metrics:
         self.metric = gauge("trainer_metric", "Mean over the site's held-out cases", *JOB, "metric")
         self.score = gauge("trainer_score", "The one of these by which the best model is chosen", *JOB, "metric")
         self.speed = gauge("trainer_cases_per_second", "Training cases per second over the last minute", *JOB)
+        self.data_wait = gauge(
+            "trainer_data_wait_ratio", "Share of the last minute's training time spent waiting for data", *JOB
+        )
+        self.gpu_memory_used = gauge("trainer_gpu_memory_used_bytes", "Memory in use on the trainer's GPU", *JOB)
+        self.gpu_memory_size = gauge("trainer_gpu_memory_size_bytes", "Memory of the trainer's GPU", *JOB)
+        self.gpu_utilisation = gauge(
+            "trainer_gpu_utilisation_ratio", "Share of time that the trainer's GPU was busy", *JOB
+        )
+        self.amp_scale = gauge(
+            "trainer_amp_scale", "Factor on the losses in mixed precision; absent where nothing is scaled", *JOB
+        )
         self.cases = counter("trainer_cases_total", "Training cases processed", *JOB)
         self.seen = gauge("trainer_last_heard_timestamp_seconds", "When the trainer sent its last message", *JOB)
         # Of the gateway itself.
@@ -202,10 +213,20 @@ class JobMetrics:
                 throughput.cases - self._cases if throughput.cases >= self._cases else throughput.cases
             )
             self._cases = throughput.cases
-        if throughput.HasField("cases_per_second"):
-            metrics.speed.labels(*key).set(throughput.cases_per_second)
-        else:
-            metrics.speed.remove_by_labels(dict(zip(JOB, key, strict=True)))
+        gauges = {
+            "cases_per_second": metrics.speed,
+            "data_wait_ratio": metrics.data_wait,
+            "gpu_memory_used": metrics.gpu_memory_used,
+            "gpu_memory_size": metrics.gpu_memory_size,
+            "gpu_utilisation": metrics.gpu_utilisation,
+            "amp_scale": metrics.amp_scale,
+        }
+        measured = {field.name: value for field, value in throughput.ListFields()}
+        for name, gauge in gauges.items():
+            if name in measured:
+                gauge.labels(*key).set(measured[name])
+            else:
+                gauge.remove_by_labels(dict(zip(JOB, key, strict=True)))
 
     def show_evaluation(self, metrics: Mapping[str, pb.MeanMetric]) -> None:
         """Show the means of an evaluation that leaves, for the first 64 names that the job has used."""

@@ -231,6 +231,7 @@ class Session:
         self._requested = b""  # digest of the model whose evaluation the hub has requested
         self._is_secure = False
         self._most_metrics = MOST_METRICS
+        self._exports = set(self._token.exports)
         self._training_cases = 0  # as far as the trainer knows
         self.is_finished = False
 
@@ -274,6 +275,8 @@ class Session:
         self._metrics.score = plan.evaluation.metric
         self._metrics.most_metrics = plan.evaluation.most_metrics
         self._most_metrics = plan.evaluation.most_metrics
+        if plan.training.differential_privacy:
+            self._exports.discard("gpuUtilisation")  # it depends on the sizes of the batches, which are secret
         self._training_cases = message.hello.training_cases
         self._is_secure = plan.aggregation.is_secure
         hello = egress.hello(message.hello, self._token.min_cases)
@@ -311,7 +314,7 @@ class Session:
             case "heartbeat":
                 return pb.SiteMessage(heartbeat=pb.Heartbeat())
             case "progress":
-                progress = egress.progress(message.progress, self._token.exports, self._token.min_cases)
+                progress = egress.progress(message.progress, self._exports, self._token.min_cases)
                 if self._is_secure:  # the first step's share of all steps would reveal the number of training cases
                     progress.fraction = round(progress.fraction, 1)
                 self._metrics.show_progress(message.progress)

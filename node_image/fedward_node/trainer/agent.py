@@ -14,6 +14,7 @@ from typing import Any, TypeVar
 
 import grpc
 
+from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task
 from fedward_node.trainer.session import (
     BACKOFF,
@@ -104,6 +105,7 @@ class Agent:
         self._program, self._gateway, self._backoff = program, gateway, backoff
         self._state = State(assignment.state, assignment.plan)
         self._throughput = Throughput()
+        self._gpu = GpuUsage()
         self._session: Session
 
     async def run(self) -> None:
@@ -121,6 +123,7 @@ class Agent:
         _log.info("the training program is ready", extra=asdict(cases))
         self._session = self._open_session(cases)
         connection, work = asyncio.create_task(self._session.run()), asyncio.create_task(self._follow_instructions())
+        measuring = asyncio.create_task(self._gpu.run())
         try:
             await asyncio.wait({connection, work}, return_when=asyncio.FIRST_COMPLETED)
             if not work.done():
@@ -133,7 +136,7 @@ class Agent:
                 await asyncio.wait({connection}, timeout=REPORT_FAILURE_S)
                 raise
         finally:
-            await _cancel(work, connection)
+            await _cancel(work, connection, measuring)
 
     def _open_session(self, cases: Cases) -> Session:
         hello = pb.Hello(
@@ -146,7 +149,12 @@ class Agent:
             skipped_cases=cases.skipped,
             plan=self._plan.canonical(),
         )
-        return Session(self._gateway, hello, self._throughput.read, self._backoff)
+        return Session(self._gateway, hello, self._measurements, self._backoff)
+
+    def _measurements(self, stage: str) -> pb.Throughput:
+        measured = self._throughput.read(stage)
+        measured.MergeFrom(self._gpu.latest)
+        return measured
 
     async def _follow_instructions(self) -> None:
         """Follow each instruction until the next one."""
@@ -254,7 +262,8 @@ class Agent:
 
     async def _run(self, task: Task) -> Result:
         def report(progress: Progress) -> None:
-            self._throughput.add(progress.cases)
+            self._throughput.add(progress.cases, progress.data_wait, progress.amp_scale)
+            self._gpu.uuid = progress.gpu_uuid
             self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
         self._report(task.round, "evaluate" if task.evaluates else "train")
@@ -295,27 +304,44 @@ async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
     await asyncio.gather(*running, return_exceptions=True)
 
 
+@dataclass(frozen=True, slots=True)
+class _Step:
+    ended: float
+    cases: int
+    data_wait: float | None
+    amp_scale: float | None
+
+
 class Throughput:
-    """Counts training cases, and their rate over the last minute."""
+    """Counts training cases, and their rate and the wait for them over the last minute."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._total = 0
-        self._recent: deque[tuple[float, int]] = deque()
+        self._recent: deque[_Step] = deque()
 
-    def add(self, cases: int) -> None:
+    def add(self, cases: int, data_wait: float | None = None, amp_scale: float | None = None) -> None:
         """Count cases that were just processed."""
         self._total += cases
-        self._recent.append((self._clock(), cases))
+        self._recent.append(_Step(self._clock(), cases, data_wait, amp_scale))
 
     def read(self, stage: str) -> pb.Throughput:
         """Return the count, and the rate while the program trains."""
         now = self._clock()
-        while self._recent and (stage != "train" or now - self._recent[0][0] > WINDOW_S):
+        while self._recent and (stage != "train" or now - self._recent[0].ended > WINDOW_S):
             self._recent.popleft()
         throughput = pb.Throughput(cases=self._total)
-        if len(self._recent) > 1:
-            throughput.cases_per_second = sum(cases for _, cases in list(self._recent)[1:]) / (now - self._recent[0][0])
+        if not self._recent:
+            return throughput
+        first, *later = self._recent
+        last = self._recent[-1]
+        if later and now > first.ended:
+            throughput.cases_per_second = sum(step.cases for step in later) / (now - first.ended)
+        waits = [step.data_wait for step in later if step.data_wait is not None]
+        if waits and last.ended > first.ended:
+            throughput.data_wait_ratio = min(sum(waits) / (last.ended - first.ended), 1.0)
+        if last.amp_scale is not None:
+            throughput.amp_scale = last.amp_scale
         return throughput
 
 

@@ -103,6 +103,9 @@ class Progress:
     fraction: float
     loss: float
     cases: int
+    data_wait: float | None = None
+    amp_scale: float | None = None
+    gpu_uuid: str | None = None
 
 
 def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]:

@@ -25,8 +25,6 @@ FINALIZER = "fedward.io/site-jobs"
 IGNORED = ("spec.resources.gpu.resource",)
 """Fields without an effect, which may disappear from an immutable spec."""
 
-_GPU_UTILISATION = "gpuUtilisation"
-
 
 class JobFields(Resource):
     """Deprecated fields of a FederatedJob's spec."""
@@ -109,9 +107,6 @@ def current_policy(spec: Any) -> Any:
         for parent in _objects_at(spec, field.parents):
             if field.old in parent:
                 _rename(parent, field)
-    for export in _objects_at(spec, ("export",)):
-        if isinstance(export.get("metrics"), tuple):
-            export["metrics"] = tuple(each for each in export["metrics"] if each != _GPU_UTILISATION)
     return spec
 
 
@@ -168,9 +163,6 @@ def add_to_policy_schema(spec: dict[str, Any]) -> None:
             parent.setdefault("x-kubernetes-validations", []).append(rule)
         if parent.get("required") == []:
             del parent["required"]
-    metrics = spec["properties"]["export"]["properties"]["metrics"]
-    metrics["items"]["enum"].append(_GPU_UTILISATION)
-    metrics["maxItems"] += 1
 
 
 def warnings(document: Mapping[str, Any]) -> list[str]:
@@ -181,8 +173,6 @@ def warnings(document: Mapping[str, Any]) -> list[str]:
         for field in _RENAMED
         if not all(_is_default(parent.get(field.old)) for parent in _objects_at(spec, field.parents))
     ]
-    if any(_GPU_UTILISATION in (export.get("metrics") or ()) for export in _objects_at(spec, ("export",))):
-        found.append(f"spec.export.metrics: {_GPU_UTILISATION} is deprecated and no longer sent")
     if any("resource" in gpu for gpu in _objects_at(spec, ("resources", "gpu"))):
         found.append("spec.resources.gpu.resource is deprecated: each site's policy names the resource")
     return found

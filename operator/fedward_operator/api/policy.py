@@ -122,9 +122,10 @@ class Exported(Resource):
 
     metrics: tuple[Export, ...] = Field(
         (),
-        max_length=1,
-        description="casesPerSecond: training throughput, sent every two seconds with three decimals. The trainer "
-        "measures it, so malicious training code could encode a few bits in it",
+        max_length=2,
+        description="casesPerSecond: training throughput; gpuUtilisation: share of time that the GPU is busy, not sent "
+        "with DP-SGD. Each is sent every two seconds with three decimals. The trainer measures them, so malicious "
+        "training code could encode a few bits in them",
         json_schema_extra={"x-kubernetes-list-type": "set"},
     )
 

@@ -39,7 +39,6 @@ def test_every_released_field_and_value_still_exists(release, folder, kind):
             {"schedule": {"windows": [{"begins": "19:00", "ends": "07:00"}]}},
             {"schedule": {"windows": [{"start": "19:00", "end": "07:00"}]}},
         ),
-        ({"export": {"metrics": ["gpuUtilisation", "casesPerSecond"]}}, {"export": {"metrics": ["casesPerSecond"]}}),
     ],
 )
 def test_an_old_field_of_a_policy_means_the_new_one(old, new):

@@ -13,15 +13,7 @@ import yaml
 from tests import releases
 from tests.releases import RELEASES, ROOT
 
-NOT_RESTORED = (
-    *(f"federatedjobs/v1alpha1.spec.transport.encoding={name}" for name in ("bf16", "int8", "sparse")),
-    "fedward_aggregator_site_gpu_utilisation_ratio",
-    "fedward_trainer_amp_scale",
-    "fedward_trainer_data_wait_ratio",
-    "fedward_trainer_gpu_memory_size_bytes",
-    "fedward_trainer_gpu_memory_used_bytes",
-    "fedward_trainer_gpu_utilisation_ratio",
-)
+NOT_RESTORED = tuple(f"federatedjobs/v1alpha1.spec.transport.encoding={name}" for name in ("bf16", "int8", "sparse"))
 """What 91788e6 had and this version lacks; docs/upgrading.md names each."""
 
 COMMANDS = """

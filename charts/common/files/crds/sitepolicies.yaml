@@ -619,8 +619,9 @@ spec:
                 properties:
                   metrics:
                     type: array
-                    description: 'casesPerSecond: training throughput, sent every two seconds with three decimals. The trainer
-                      measures it, so malicious training code could encode a few bits in it'
+                    description: 'casesPerSecond: training throughput; gpuUtilisation: share of time that the GPU is busy,
+                      not sent with DP-SGD. Each is sent every two seconds with three decimals. The trainer measures them,
+                      so malicious training code could encode a few bits in them'
                     default: []
                     maxItems: 2
                     x-kubernetes-list-type: set

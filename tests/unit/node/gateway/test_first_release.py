@@ -138,7 +138,7 @@ def test_a_newer_ledger_is_refused(tmp_path):
 
 def test_a_token_keeps_its_filters_and_budget(old, token):
     assert [each.multiplier for each in token.required_filters] == [5]
-    assert (token.token_id, token.budget.epsilon, token.exports) == ("first", 2, ("casesPerSecond",))
+    assert (token.token_id, token.budget.epsilon, token.exports) == ("first", 2, ("casesPerSecond", "gpuUtilisation"))
     assert job_token.read((old / "token").read_bytes()).site == SITE
 
 

@@ -9,7 +9,7 @@ import pytest
 from fedward_node.gateway import egress
 from fedward_node.gateway.metrics import RECONNECT_S, Metrics
 from fedward_protocol.job_token import Budget, PatientBudget
-from fedward_protocol.plan import MOST_METRICS, JobIdentity
+from fedward_protocol.plan import MOST_METRICS, DifferentialPrivacy, JobIdentity, Training
 from fedward_protocol.wire import federation_pb2 as pb
 
 JOB = JobIdentity(name="brain", namespace="research", uid="uid-00000001")
@@ -107,3 +107,25 @@ async def test_budgets_have_metrics(site):
     (await site.connect(patient_budget=PatientBudget(epsilon=2.0))).cancel()
     assert budgets() == [None, 2.0]
     assert site.value("gateway_audit_entries_total") == len(site.audit.records) == 2
+
+
+@pytest.mark.parametrize(
+    ("export", "privacy", "leaving"),
+    [
+        ("casesPerSecond", None, pb.Throughput()),
+        ("gpuUtilisation", None, pb.Throughput(gpu_utilisation=0.765)),
+        ("gpuUtilisation", DifferentialPrivacy(noise_multiplier=1), pb.Throughput()),
+    ],
+)
+async def test_only_the_gpus_utilisation_leaves_if_exported_and_without_dp_sgd(site, hub, export, privacy, leaving):
+    site.exports = (export,)
+    site.plan = site.plan.model_copy(update={"training": Training(differential_privacy=privacy)})
+    call = await site.connect()
+    shown = {"data_wait_ratio": 0.25, "amp_scale": 1024}
+    await call.write(report(gpu_utilisation=0.7654, gpu_memory_used=3, gpu_memory_size=8, **shown))
+    assert (await hub.receive("progress")).throughput == leaving
+    shown |= {"gpu_utilisation_ratio": 0.7654, "gpu_memory_used_bytes": 3, "gpu_memory_size_bytes": 8}
+    assert {name: site.sample(f"trainer_{name}") for name in shown} == shown
+    await call.write(report(gpu_utilisation=7.5, amp_scale=math.nan))
+    assert not (await hub.receive("progress")).HasField("throughput")
+    assert {site.sample(f"trainer_{name}") for name in shown} == {None}

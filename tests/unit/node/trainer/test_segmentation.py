@@ -37,6 +37,7 @@ def test_training_lowers_the_loss_and_raises_dice(data, model, tmp_path):
     assert set(rounds[0]["metrics"]) == names | {"dice_et_present"}
     steps = [each["fraction"] for each in progress if each["stage"] == "train"]
     assert steps == [step / 12 for step in range(1, 13)] * 3
+    assert all(each["data_wait"] > 0 and "amp_scale" not in each for each in progress if each["stage"] == "train")
 
 
 @pytest.fixture(scope="module")

@@ -165,9 +165,12 @@ def test_metrics_can_be_scraped_from_another_thread():
 
 def test_throughput_that_a_hospital_does_not_export_is_absent():
     job = SimulatedJob().start()
-    job.connections.of("east").progress = pb.Progress(round=1, throughput=pb.Throughput(cases_per_second=1.5))
+    job.connections.of("east").progress = pb.Progress(
+        round=1, throughput=pb.Throughput(cases_per_second=1.5, gpu_utilisation=0.75)
+    )
     job.connections.of("north").progress = pb.Progress(round=1, throughput=pb.Throughput(cases=7))
     assert [job.sample("site_cases_per_second", site=site) for site in ("east", "north")] == [1.5, None]
+    assert [job.sample("site_gpu_utilisation_ratio", site=site) for site in ("east", "north")] == [0.75, None]
 
 
 def test_a_sites_metrics_come_with_the_round_of_their_model():
