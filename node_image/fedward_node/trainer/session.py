@@ -334,7 +334,8 @@ class Session:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(heartbeat_s):
                         message = await self._outbox.get()
-                await call.write(message or self._status())
+                if message is not None or self._outbox.empty():  # a heartbeat must not overtake earlier progress
+                    await call.write(message or self._status())
             await call.write(pb.SiteMessage(failure=self._failure))
             await call.done_writing()
             return True

@@ -161,7 +161,7 @@ async def test_progress_is_sent_during_training_and_the_gateway_exports_the_numb
     program.may_continue.clear()
     hub.instruction = train()
     start(site)
-    while (progress := await hub.receive("progress")).stage != "train":
+    while (progress := await hub.receive("progress")).fraction != 0.5:
         pass
     assert not progress.HasField("throughput"), "the hospital exports nothing"
     while site.sample("trainer_cases_total") != 4:
