@@ -177,6 +177,8 @@ def _undrawn(declared: Any) -> tuple[str, ...]:
 
 def _patients(declared: Any) -> dict[str, str]:
     form = 'must give "patients" as {"CASE": "PATIENT"}, with one patient for each case'
+    if type(declared) is int:  # their number, which assigns no case
+        return {}
     if not isinstance(declared, dict):
         raise invalid(form)
     patients: dict[str, str] = {}

@@ -150,8 +150,10 @@ def _is_modality(name: str) -> bool:
 
 def _common_channels(groups: list[_Group]) -> tuple[str, ...]:
     """Return the names of the images that most cases have. A name that only one case has may be a patient's."""
-    # As a channel, a file such as mask_liver would show the network the answer.
-    counts = Counter(name for group in groups for name in _named_images(group) if not _LABEL_WORD.search(name))
+    # As a channel, a file such as mask_liver, or a copy of a mask, would show the network the answer.
+    organs = {label_name(_own_name(path, group.path.name)) for group in groups for path in group.masks}
+    names = [name for group in groups for name in _named_images(group)]
+    counts = Counter(name for name in names if not _LABEL_WORD.search(name) and label_name(name) not in organs)
     common = [name for name, count in counts.items() if 2 * count > len(groups) and (count > 1 or _is_modality(name))]
     return tuple(sorted(common)) or ("ct" if counts and all(map(is_ct, counts)) else "image",)
 

@@ -87,6 +87,7 @@ def test_invalid_json_is_located_but_not_quoted(name, text, detail, tmp_path):
         ({"training": entries(NAMES[:5])}, {"FilesUnused": 2}),
         ({"training": entries(NAMES, fold=0)}, {"SplitNotApplied": 1}),
         ({"patients": {"case0.nii.gz": 1}}, {"PatientUnknown": 5}),
+        ({"patients": 6}, {}),
         ({"patientPattern": "case"}, {"NoValidationCases": 1}),
     ],
 )

@@ -50,7 +50,7 @@ def test_a_name_in_the_files_of_few_patients_stays_at_the_site(organs):
     assert "Meier" not in str(refused.value)
 
 
-@pytest.mark.parametrize("stem", ["mask_liver", "Segmentation_1", "seg2"])
+@pytest.mark.parametrize("stem", ["mask_liver", "Segmentation_1", "seg2", "liver"])
 def test_labels_beside_the_scans_do_not_become_a_channel(stem, organs):
     for name in NAMES:
         save(organs / name / f"{stem}.nii.gz", boxes(1))
