@@ -105,7 +105,8 @@ def _load(
     ahead = min(room // workers, max(2, training.batch_size)) if workers else None
     indices = [index for batch in batches for index in batch]
     loader = DataLoader(dataset, workers, sampler=indices, collate_fn=list, prefetch_factor=ahead)
-    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in _timed(loader, waits))
+    loaded = iter(loader)  # draws from torch's generator, so it must come before an epoch is seeded
+    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in _timed(loaded, waits))
     for batch in batches:
         yield len(batch), itertools.islice(crops, len(batch))
 
