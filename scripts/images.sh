@@ -68,10 +68,10 @@ build_images() {
       cat "$cache/log" >&2
       return 1
     fi
-    if [ "$(cat "$cache/$name.id" 2>/dev/null)" != "$id" ]; then
+    if [ "$(cat "$cache/$name.id" 2>/dev/null)" != "$id $tag" ]; then  # the archive contains the tag
       rm -f "$cache/$name".*
       save "$tag" "$cache/$name.tar" >/dev/null
-      echo "$id" >"$cache/$name.id"
+      echo "$id $tag" >"$cache/$name.id"
     fi
     du -h "$cache/$name.tar"
   done
