@@ -1,0 +1,85 @@
+"""The plan: everything that the parties of a job agree on."""
+
+from fedward_protocol.plan.aggregation import (
+    Aggregation,
+    FedAdam,
+    FedAvg,
+    FedAvgM,
+    FedYogi,
+    Krum,
+    Median,
+    NormClippedMean,
+    TrimmedMean,
+)
+from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, Name, RegionName, Voxels, is_unset
+from fedward_protocol.plan.data import Data, LabelValue
+from fedward_protocol.plan.document import JobIdentity, Plan, explain_unreadable
+from fedward_protocol.plan.evaluation import (
+    MOST_METRICS,
+    Evaluation,
+    first_names,
+    is_metric_name,
+    metric_name,
+    needed_metrics,
+)
+from fedward_protocol.plan.model import Bundle, Model, Network, Script, ScriptOptions
+from fedward_protocol.plan.privacy import Exclude, Filter, GaussianNoise, NormClip, Percentile, Privacy, SparseVector
+from fedward_protocol.plan.rounds import MOST_ROUNDS, Rounds, secure_quorum
+from fedward_protocol.plan.seeds import generator, seed_of
+from fedward_protocol.plan.training import Augmentation, DifferentialPrivacy, Normalization, Optimizer, Training
+from fedward_protocol.plan.transport import Encoding, Transport
+
+__all__ = [
+    "Aggregation",
+    "Augmentation",
+    "Axis",
+    "Bundle",
+    "Data",
+    "DifferentialPrivacy",
+    "Encoding",
+    "Evaluation",
+    "Exclude",
+    "FedAdam",
+    "FedAvg",
+    "FedAvgM",
+    "FedYogi",
+    "Filter",
+    "Frozen",
+    "GaussianNoise",
+    "JobIdentity",
+    "Krum",
+    "LabelValue",
+    "MOST_METRICS",
+    "MOST_REGIONS",
+    "MOST_ROUNDS",
+    "Median",
+    "Millimetres",
+    "Model",
+    "Name",
+    "Network",
+    "NormClip",
+    "NormClippedMean",
+    "Normalization",
+    "Optimizer",
+    "Percentile",
+    "Plan",
+    "Privacy",
+    "RegionName",
+    "Rounds",
+    "Script",
+    "ScriptOptions",
+    "SparseVector",
+    "Training",
+    "Transport",
+    "TrimmedMean",
+    "Voxels",
+    "explain_unreadable",
+    "first_names",
+    "generator",
+    "is_metric_name",
+    "is_unset",
+    "metric_name",
+    "needed_metrics",
+    "secure_quorum",
+    "seed_of",
+]

@@ -1,0 +1,137 @@
+"""The plan's `aggregation`."""
+
+from __future__ import annotations
+
+import math
+from typing import Annotated, Any, Literal
+
+from pydantic import (
+    BeforeValidator,
+    Field,
+    model_validator,
+)
+
+from fedward_protocol.plan.base import Frozen
+
+_SLACK = 1e-9  # 1 / 0.1 may come out a hair above 10, and means 10
+
+
+class _Rule(Frozen):
+    """How updates become the next model."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _sums_are_enough(cls, values: Any) -> Any:
+        if isinstance(values, dict) and values.get("secure") and "secure" not in cls.model_fields:
+            raise ValueError("robust rules need single updates; remove secure, or use FedAvg")
+        return values
+
+    @property
+    def is_secure(self) -> bool:
+        """Whether the hub receives only the sum of the updates."""
+        return False
+
+    @property
+    def fewest_updates(self) -> int:
+        """The least number of updates for which the rule's guarantee holds; a quorum below it is refused."""
+        return 1
+
+
+class _WeightedMean(_Rule):
+    """A rule that needs nothing but the weighted sum of the updates."""
+
+    # Left out where it is not set, so that sites of the version before can read the plan.
+    secure: bool = Field(
+        False,
+        exclude_if=lambda value: not value,
+        description="Secure aggregation (Bonawitz et al., 2017): the hub receives only the sum of the updates",
+    )
+
+    @property
+    def is_secure(self) -> bool:
+        """Whether the hub receives only the sum of the updates."""
+        return self.secure
+
+
+class FedAvg(_WeightedMean):
+    """Weighted mean of the updates (McMahan et al., 2017)."""
+
+    algorithm: Annotated[Literal["FedAvg"], Field(description="The rule")] = "FedAvg"
+
+
+class FedAvgM(_WeightedMean):
+    """FedAvg with momentum at the server (Hsu et al., 2019)."""
+
+    algorithm: Annotated[Literal["FedAvgM"], Field(description="The rule")]
+    server_momentum: Annotated[
+        float, Field(ge=0, lt=1, description="Share of the last step that the next one keeps")
+    ] = 0.9
+    server_learning_rate: Annotated[float, Field(gt=0, le=10, description="Factor on the averaged update")] = 1.0
+
+
+class _Adaptive(_WeightedMean):
+    """Adaptive optimisation at the server (Reddi et al., 2021)."""
+
+    server_learning_rate: Annotated[float, Field(gt=0, le=10, description="Step size at the server")] = 0.01
+    beta1: Annotated[float, Field(ge=0, lt=1, description="Decay of the first moment")] = 0.9
+    beta2: Annotated[float, Field(ge=0, lt=1, description="Decay of the second moment")] = 0.99
+    tau: Annotated[float, Field(gt=0, le=1, description="Degree of adaptivity, added to the denominator")] = 1e-3
+
+
+class FedAdam(_Adaptive):
+    """FedAdam (Reddi et al., 2021)."""
+
+    algorithm: Annotated[Literal["FedAdam"], Field(description="The rule")]
+
+
+class FedYogi(_Adaptive):
+    """FedYogi (Reddi et al., 2021)."""
+
+    algorithm: Annotated[Literal["FedYogi"], Field(description="The rule")]
+
+
+class Median(_Rule):
+    """Coordinate-wise median (Yin et al., 2018); weights are not used."""
+
+    algorithm: Annotated[Literal["Median"], Field(description="The rule")]
+
+
+class TrimmedMean(_Rule):
+    """Coordinate-wise trimmed mean (Yin et al., 2018); weights are not used."""
+
+    algorithm: Annotated[Literal["TrimmedMean"], Field(description="The rule")]
+    trim: Annotated[float, Field(gt=0, lt=0.5, description="The share of sites cut off at each end, rounded down")] = (
+        0.2
+    )
+
+    @property
+    def fewest_updates(self) -> int:
+        """The least number of which any are cut off; of fewer, the rule would only be a mean."""
+        return math.ceil(1 / self.trim - _SLACK)
+
+
+class Krum(_Rule):
+    """(Multi-)Krum (Blanchard et al., 2017); weights are not used."""
+
+    algorithm: Annotated[Literal["Krum"], Field(description="The rule")]
+    byzantine: Annotated[int, Field(ge=0, description="Maximum number of malicious sites")] = 1
+    keep: Annotated[int, Field(ge=1, description="How many updates are averaged; 1 is Krum, more is Multi-Krum")] = 1
+
+    @property
+    def fewest_updates(self) -> int:
+        """The least number for which Krum holds, and `keep` of which can all be honest."""
+        return max(2 * self.byzantine + 3, self.keep + self.byzantine)
+
+
+class NormClippedMean(_Rule):
+    """Weighted mean of updates whose L2 norm is clipped first (Sun et al., 2019)."""
+
+    algorithm: Annotated[Literal["NormClippedMean"], Field(description="The rule")]
+    max_norm: Annotated[float, Field(gt=0, description="L2 norm that an update is scaled down to")]
+
+
+Aggregation = Annotated[
+    FedAvg | FedAvgM | FedAdam | FedYogi | Median | TrimmedMean | Krum | NormClippedMean,
+    Field(discriminator="algorithm"),
+    BeforeValidator(lambda rule: {"algorithm": "FedAvg", **rule} if isinstance(rule, dict) else rule),
+]

@@ -1,0 +1,44 @@
+"""The base class and the types that all sections of a plan use."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    BaseModel,
+    ConfigDict,
+    Field,
+    StringConstraints,
+)
+from pydantic.alias_generators import to_camel
+
+MOST_REGIONS = 512
+
+
+Name = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")]
+"""A Kubernetes name: at most 63 lower-case letters, digits and hyphens."""
+
+Voxels = Annotated[int, Field(ge=1, le=2048)]
+Millimetres = Annotated[float, Field(gt=0, le=100)]
+
+RegionName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")]
+Axis = Annotated[int, Field(ge=0, le=2)]
+"""Of a volume: 0 left to right, 1 posterior to anterior, 2 inferior to superior. Of a 2D image: 0 across, 1 down."""
+
+
+class Frozen(BaseModel):
+    """A value of the plan: immutable, camelCase in JSON, and closed to unknown fields."""
+
+    model_config = ConfigDict(
+        frozen=True,
+        extra="forbid",
+        alias_generator=to_camel,
+        populate_by_name=True,
+        allow_inf_nan=False,
+        defer_build=True,  # each process would build a validator for each class at its start, but uses one or two
+    )
+
+
+def is_unset(value: object) -> bool:
+    """Leave an unset field out of the stored plan: sites of earlier releases refuse fields that they do not have."""
+    return value is None

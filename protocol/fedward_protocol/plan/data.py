@@ -1,0 +1,76 @@
+"""The plan's `data`."""
+
+from __future__ import annotations
+
+from typing import Annotated, Literal
+
+from pydantic import (
+    Field,
+)
+
+from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
+
+
+class LabelValue(Frozen):
+    """The value of a region in a predicted label map."""
+
+    region: Annotated[RegionName, Field(description="A key of data.regions")]
+    value: Annotated[int, Field(ge=1, le=65535, description="Its value in the label map")]
+
+
+class Data(Frozen):
+    """What each site trains on; the site's policy maps `dataset` to a volume."""
+
+    dataset: Annotated[Name, Field(description="Matched by name against each site's SitePolicy.datasets")]
+    format: Annotated[
+        Literal["auto", "brats2018", "brats2021", "brats2023", "decathlon", "nnunet", "files"],
+        Field(description="Layout of the folder; auto detects it, files leaves reading to the training program"),
+    ] = "auto"
+    modalities: Annotated[
+        tuple[Annotated[str, Field(max_length=32)], ...],
+        Field(min_length=1, max_length=16, description="Which volumes a case must have, in channel order"),
+    ] = ("t1c", "t1n", "t2w", "t2f")
+    regions: (
+        Annotated[
+            dict[
+                RegionName,
+                Annotated[tuple[Annotated[str, Field(max_length=64)], ...], Field(min_length=1, max_length=64)],
+            ],
+            Field(
+                min_length=1,
+                max_length=MOST_REGIONS,
+                description="What to segment: each region by the names of its labels in dataset.json; "
+                "BraTS' wt, tc and et where left out",
+            ),
+        ]
+        | None
+    ) = None
+    patient_pattern: (
+        Annotated[
+            str,
+            Field(
+                max_length=256,
+                description="Regular expression whose first group is the patient in a case's name; all cases of a "
+                "patient fall on one side of the split",
+            ),
+        ]
+        | None
+    ) = None
+    validation_fraction: Annotated[float, Field(gt=0, lt=1, description="Share of patients held out at each site")] = (
+        0.2
+    )
+    unreadable_cases: Annotated[
+        Literal["skip", "stop"],
+        Field(description="Whether a case that cannot be read is left out and counted, or stops the site"),
+    ] = "skip"
+    label_values: (
+        Annotated[
+            tuple[LabelValue, ...],
+            Field(
+                min_length=1,
+                max_length=MOST_REGIONS,
+                description="Values in predicted label maps; where regions overlap, a later one covers an earlier one",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)

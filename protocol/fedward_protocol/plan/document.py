@@ -1,0 +1,113 @@
+"""The whole plan, its stored form and its digest."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Annotated, Any, Self
+
+from pydantic import (
+    Field,
+    PrivateAttr,
+    ValidationError,
+    model_validator,
+)
+
+from fedward_protocol.plan.aggregation import Aggregation, FedAvg
+from fedward_protocol.plan.base import Frozen, Name
+from fedward_protocol.plan.data import Data
+from fedward_protocol.plan.evaluation import MOST_METRICS, Evaluation, needed_metrics
+from fedward_protocol.plan.model import Model
+from fedward_protocol.plan.privacy import Privacy
+from fedward_protocol.plan.rounds import Rounds, secure_quorum
+from fedward_protocol.plan.training import Training
+from fedward_protocol.plan.transport import Transport
+
+
+class JobIdentity(Frozen):
+    """Which job this is; `uid` is unique over all time."""
+
+    name: Name
+    namespace: Name
+    uid: Annotated[str, Field(min_length=8, max_length=64)]
+
+
+class Plan(Frozen):
+    """A resolved `FederatedJob`."""
+
+    federation: Annotated[str, Field(pattern=r"^[a-z0-9.-]{1,253}$")]
+    """The SPIFFE trust domain."""
+    job: JobIdentity
+    sites: Annotated[tuple[Name, ...], Field(min_length=1, max_length=256)]
+    """Sorted; the order in which updates are added up."""
+    seed: Annotated[int, Field(ge=0, lt=2**31)] = 0
+    model: Model
+    data: Data
+    training: Training = Training()
+    rounds: Rounds
+    aggregation: Aggregation = FedAvg()
+    privacy: Privacy = Privacy()
+    evaluation: Evaluation = Evaluation()
+    transport: Transport = Transport()
+    active_deadline_s: Annotated[float, Field(gt=0)] | None = None
+    _stored: bytes | None = PrivateAttr(None)
+
+    @model_validator(mode="after")
+    def _sums_hide_their_parts(self) -> Plan:
+        if self.aggregation.is_secure and self.rounds.quorum < secure_quorum(len(self.sites)):
+            raise ValueError(f"secure aggregation needs a quorum of {secure_quorum(len(self.sites))}")
+        return self
+
+    @property
+    def allowed_metrics(self) -> int:
+        """The largest `evaluation.maxMetrics` that hub and sites accept, because metrics leave without noise."""
+        return needed_metrics(len(self.data.regions or ())) if self.model.network else MOST_METRICS
+
+    def canonical(self) -> bytes:
+        """Return the bytes that the digest is taken over.
+
+        A plan that was read keeps its bytes, so that a release with more fields gives it the same digest. A new plan is
+        JSON with sorted keys and no spaces, in UTF-8.
+        """
+        if self._stored is not None:
+            return self._stored
+        document = self.model_dump(mode="json", by_alias=True)
+        return json.dumps(document, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
+
+    def digest(self) -> bytes:
+        """Return the SHA-256 of the canonical form, 32 bytes."""
+        return hashlib.sha256(self.canonical()).digest()
+
+    @classmethod
+    def parse(cls, text: bytes) -> Plan:
+        """Read a plan from JSON.
+
+        Raises:
+            pydantic.ValidationError: the text is not a plan.
+        """
+        plan = cls.model_validate_json(text)
+        plan._stored = bytes(text)
+        return plan
+
+    def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
+        """Copy the plan; a changed copy is a new plan with a digest of its own."""
+        copy = super().model_copy(update=update, deep=deep)
+        if update:
+            copy._stored = None
+        return copy
+
+    def __eq__(self, other: object) -> bool:
+        """Compare the settings, however they were stored."""
+        return isinstance(other, Plan) and self.__dict__ == other.__dict__
+
+
+def explain_unreadable(error: ValidationError) -> str:
+    """Return in one line why `Plan.parse` refused a stored plan, and what to do."""
+    first = error.errors()[0]
+    field = ".".join(map(str, first["loc"]))[:100]
+    if first["type"] in ("extra_forbidden", "literal_error", "union_tag_invalid"):
+        return f"the plan's {field} needs a newer release of Fedward; upgrade this installation"
+    if first["type"] == "value_error":
+        return f"the plan cannot be used: {field or 'plan'}: {first['msg'].removeprefix('Value error, ')}"
+    return f"the plan is damaged or of a newer release ({field or 'plan'}: {first['msg']}); restore it, or upgrade"

@@ -1,0 +1,76 @@
+"""The plan's `evaluation`, and the names of metrics."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Annotated, Literal
+
+from pydantic import (
+    Field,
+)
+
+from fedward_protocol.plan.base import MOST_REGIONS, Frozen, is_unset
+
+MOST_METRICS = 64
+"""In one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
+
+_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.\-]{0,63}")
+
+
+def is_metric_name(name: str) -> bool:
+    """Return whether a metric's name is valid: 64 letters, digits and `_.-` at most, a letter first."""
+    return _NAME.fullmatch(name) is not None
+
+
+def metric_name(name: str) -> str:
+    """Turn a program's name for a metric, such as "val/mean dice", into one that is allowed."""
+    return re.sub(r"[^A-Za-z0-9_.\-]", "_", name if re.match("[A-Za-z]", name) else f"m_{name}")[:64]
+
+
+def first_names(known: frozenset[str], reported: Iterable[str], most: int = MOST_METRICS) -> frozenset[str]:
+    """Add reported metric names to the known ones, in alphabetical order and up to `most` in total.
+
+    Trainers choose the names, and Prometheus stores a series for each, so their number must be limited.
+    """
+    new = sorted(set(reported) - known)
+    return known.union(new[: most - len(known)])
+
+
+class Evaluation(Frozen):
+    """Every so many rounds each site evaluates the global model that it receives; the last model always."""
+
+    every: Annotated[int, Field(ge=1, description="Rounds between evaluations")] = 1
+    metric: Annotated[
+        str,
+        Field(
+            max_length=64,
+            description="The metric by which the best model is kept; where left out, dice for the built-in task, and "
+            "the last model for other programs",
+        ),
+    ] = ""
+    direction: Annotated[
+        Literal["maximize", "minimize"], Field(description="Whether a higher or a lower metric is better")
+    ] = "maximize"
+    max_metrics: (
+        Annotated[
+            int,
+            Field(
+                ge=MOST_METRICS,
+                le=2 * MOST_REGIONS + MOST_METRICS,
+                description="Metrics that a site may report; 64 if left out. Only the built-in task may have more: "
+                "two for each region, plus three",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def most_metrics(self) -> int:
+        """The number of metrics that a site may report."""
+        return self.max_metrics or MOST_METRICS
+
+
+def needed_metrics(regions: int) -> int:
+    """Return the `evaluation.maxMetrics` with which the built-in task reports every score."""
+    return max(MOST_METRICS, 2 * regions + 3)

@@ -1,0 +1,79 @@
+"""The plan's `model`: a network, a bundle or a script."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    Field,
+    JsonValue,
+)
+
+from fedward_protocol.plan.base import Frozen
+
+
+class Network(Frozen):
+    """A network of MONAI's, by name, trained with the built-in segmentation task."""
+
+    name: Annotated[str, Field(max_length=64, description="Class of monai.networks.nets")] = "SegResNet"
+    args: Annotated[
+        dict[str, JsonValue],
+        Field(description="Keyword arguments of the class; channels and classes follow from the data where left out"),
+    ] = {}
+
+
+class Bundle(Frozen):
+    """A MONAI bundle: text by ConfigMap key, see `fedward_protocol.bundle`."""
+
+    files: dict[str, str]
+
+
+class ScriptOptions(Frozen):
+    """How a training program is started."""
+
+    entry: Annotated[
+        str, Field(min_length=1, max_length=512, description="The file to run: a key of the ConfigMap, or a path")
+    ] = "train.py"
+    args: Annotated[
+        tuple[Annotated[str, Field(max_length=1024)], ...], Field(max_length=64, description="Command-line arguments")
+    ] = ()
+    processes: Annotated[
+        int, Field(ge=1, le=16, description="Processes at each site, one per GPU; above 1 torchrun starts them")
+    ] = 1
+
+
+class Script(ScriptOptions):
+    """A training program: Python that uses the `fedward` module."""
+
+    files: dict[str, str] = {}
+    """Text by key of the ConfigMap; empty where the trainer image holds the program."""
+
+    def paths(self) -> dict[str, str]:
+        """Return the texts by path. Keys have no slashes: `models.unet.py` stands for `models/unet.py`."""
+
+        def path(key: str) -> str:
+            is_module = key.endswith(".py") and key != self.entry
+            return key.removesuffix(".py").replace(".", "/") + ".py" if is_module else key
+
+        return {path(key): text for key, text in self.files.items()}
+
+
+class Model(Frozen):
+    """What is trained: a network with the built-in segmentation task, a MONAI bundle, or a training program."""
+
+    network: Network | None = None
+    bundle: Bundle | None = None
+    script: Script | None = None
+    initial: Annotated[
+        str | None,
+        Field(pattern=r"^[0-9a-f]{64}$", description="SHA-256 of the weights to start from; None: random weights"),
+    ] = None
+    local: Annotated[
+        tuple[Annotated[str, Field(min_length=1, max_length=256)], ...],
+        Field(max_length=64, description="Shell patterns of tensors that each site keeps to itself, such as head.*"),
+    ] = ()
+
+    @property
+    def is_built_in(self) -> bool:
+        """Whether the built-in segmentation task trains it."""
+        return self.bundle is None and self.script is None

@@ -1,0 +1,35 @@
+"""The plan's `rounds`."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    Field,
+)
+
+from fedward_protocol.plan.base import Frozen
+
+MOST_ROUNDS = 10_000
+
+
+class Rounds(Frozen):
+    """How many rounds, and when one closes."""
+
+    count: Annotated[int, Field(ge=0, le=MOST_ROUNDS)]
+    """0 evaluates the first model at every site, without training."""
+    patience: Annotated[int, Field(ge=1)] | None = None
+    """Evaluations without a better model after which training ends early."""
+    quorum: Annotated[int, Field(ge=1)]
+    """Updates that may close a round at its deadline."""
+    deadline_s: Annotated[float, Field(gt=0)]
+    grace_s: Annotated[float, Field(ge=0)]
+
+
+def secure_quorum(nsites: int) -> int:
+    """Return the smallest quorum for secure aggregation.
+
+    A sum of two updates would tell each of the two sites the other's, and with half of the sites or less a malicious
+    hub could have two different sums of a round unmasked.
+    """
+    return max(3, nsites // 2 + 1)

@@ -1,0 +1,208 @@
+"""The plan's `training`."""
+
+from __future__ import annotations
+
+import math
+from typing import Annotated, Literal
+
+from pydantic import (
+    Field,
+    model_validator,
+)
+
+from fedward_protocol.plan.base import Axis, Frozen, Millimetres, Voxels, is_unset
+
+
+class Optimizer(Frozen):
+    """A class of torch.optim by name, with its learning rate."""
+
+    name: Annotated[Literal["Adam", "AdamW", "SGD"], Field(description="Class of torch.optim")] = "Adam"
+    lr: Annotated[float, Field(gt=0, le=10, description="Learning rate")] = 1e-4
+    weight_decay: Annotated[float, Field(ge=0, le=1, description="Weight decay")] = 0.0
+    schedule: Annotated[
+        Literal["constant", "cosine", "polynomial"],
+        Field(description="How the learning rate falls over all rounds; polynomial is nnU-Net's (1 - t)^0.9"),
+    ] = "constant"
+
+    def rate(self, round_number: int, rounds: int) -> float:
+        """Return the learning rate of a round, 1 to `rounds`."""
+        elapsed = (round_number - 1) / rounds if rounds else 0.0
+        factors: dict[str, float] = {
+            "constant": 1.0,
+            "cosine": (1 + math.cos(math.pi * elapsed)) / 2,
+            "polynomial": (1 - elapsed) ** 0.9,
+        }
+        return self.lr * factors[self.schedule]
+
+
+class DifferentialPrivacy(Frozen):
+    """DP-SGD (Abadi et al., 2016) for each patient of a site."""
+
+    noise_multiplier: (
+        Annotated[float, Field(ge=0.3, le=1000, description="Standard deviation of the noise over maxGradNorm")] | None
+    ) = None
+    target_epsilon: (
+        Annotated[
+            float,
+            Field(gt=0, le=100, description="ε of the whole job; each site computes its noise from its patients"),
+        ]
+        | None
+    ) = None
+    max_grad_norm: Annotated[float, Field(gt=0, description="L2 norm that a patient's gradient is clipped to")] = 1.0
+    delta: Annotated[float, Field(gt=0, lt=1, description="The δ of the job; below 1 / number of patients")] = 1e-5
+
+    @model_validator(mode="after")
+    def _one_of_them(self) -> DifferentialPrivacy:
+        if (self.noise_multiplier is None) == (self.target_epsilon is None):
+            raise ValueError('needs exactly one of "noiseMultiplier" and "targetEpsilon"')
+        return self
+
+
+class Normalization(Frozen):
+    """How the intensities of one channel are scaled."""
+
+    method: Annotated[
+        Literal["zscore", "nonzero", "window"],
+        Field(
+            description="zscore: each scan to mean 0 and deviation 1; nonzero: the same over its non-zero voxels; "
+            "window: clip to lower and upper, subtract mean and divide by std, for calibrated values such as CT"
+        ),
+    ]
+    lower: Annotated[float, Field(description="Lower end of the window")] = -1000.0
+    upper: Annotated[float, Field(description="Upper end of the window")] = 1000.0
+    mean: Annotated[float, Field(description="Subtracted after clipping to the window")] = 0.0
+    std: Annotated[float, Field(gt=0, description="Divisor after clipping to the window")] = 500.0
+
+    @model_validator(mode="after")
+    def _window_has_a_width(self) -> Normalization:
+        if self.lower >= self.upper:
+            raise ValueError("lower must be below upper")
+        return self
+
+
+class Augmentation(Frozen):
+    """Random changes of training crops, besides mirroring."""
+
+    probability: Annotated[
+        float, Field(ge=0, le=1, description="Of rotation with scaling, of gamma and of noise, each by itself")
+    ] = 0.2
+    rotation: Annotated[
+        float, Field(ge=0, le=180, description="Largest angle in degrees; thick slices turn only in their plane")
+    ] = 0.0
+    scaling: Annotated[float, Field(ge=0, le=0.5, description="Largest relative change of size")] = 0.0
+    gamma: Annotated[float, Field(ge=0, le=0.5, description="Largest distance of the exponent from 1")] = 0.0
+    noise: Annotated[float, Field(ge=0, le=1, description="Largest standard deviation of Gaussian noise")] = 0.0
+    intensity: Annotated[
+        float, Field(ge=0, le=0.5, description="Largest change of contrast and of brightness, in every crop")
+    ] = 0.1
+
+
+class Training(Frozen):
+    """One site's work in a round."""
+
+    local_epochs: Annotated[int, Field(ge=1, le=1000, description="Passes over the training cases in a round")] = 2
+    local_steps: (
+        Annotated[
+            int,
+            Field(
+                ge=1,
+                le=1_000_000,
+                description="Optimiser steps in a round, the same at every site; replaces localEpochs",
+            ),
+        ]
+        | None
+    ) = None
+    proximal: Annotated[
+        float,
+        Field(ge=0, le=100, description="FedProx: weight μ of the pull towards the global model (Li et al., 2020)"),
+    ] = 0.0
+    batch_size: Annotated[int, Field(ge=1, le=256, description="Crops in a step")] = 1
+    optimizer: Annotated[Optimizer, Field(description="Made anew each round")] = Optimizer()
+    loss: Annotated[
+        Literal["DiceFocal", "DiceCE"], Field(description="Sum of Dice and focal, or of Dice and cross-entropy")
+    ] = "DiceFocal"
+    amp: Annotated[bool, Field(description="Mixed precision where there is a GPU")] = True
+    patch: Annotated[
+        tuple[Voxels, ...],
+        Field(
+            min_length=2,
+            max_length=3,
+            description="Voxels of a training crop and of the sliding window, two numbers for 2D images; "
+            "a smaller scan is padded to it",
+        ),
+    ] = (128, 128, 128)
+    spacing: (
+        Annotated[
+            tuple[Millimetres, ...],
+            Field(
+                min_length=2,
+                max_length=3,
+                description="Millimetres between voxels that every case is resampled to; as it is where left out",
+            ),
+        ]
+        | None
+    ) = None
+    cache_rate: Annotated[float, Field(ge=0, le=1, description="Largest share of the cases kept prepared on disk")] = (
+        1.0
+    )
+    weight_cap: (
+        Annotated[
+            int,
+            Field(ge=1, description="Most training cases that a site counts for; limits the effect of a false number"),
+        ]
+        | None
+    ) = None
+    # Left out where it is not set, so that sites of the version before can read the plan.
+    differential_privacy: (
+        Annotated[DifferentialPrivacy, Field(description="Differential privacy for each patient")] | None
+    ) = Field(None, exclude_if=is_unset)
+    activation: (
+        Annotated[
+            Literal["sigmoid", "softmax"],
+            Field(description="softmax for regions that exclude each other; sigmoid, if left out, lets them overlap"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    normalization: (
+        Annotated[
+            tuple[Normalization, ...],
+            Field(
+                min_length=1,
+                max_length=16,
+                description="One for each modality; if left out, a window of ±1000 for CT and nonzero for others",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    mirror: (
+        Annotated[
+            tuple[Axis, ...],
+            Field(
+                max_length=3,
+                description="Axes along which crops are mirrored at random: 0 left-right, 1 front-back, 2 foot-head; "
+                "if left out, all but those that the names of labels refer to",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    augmentation: Annotated[Augmentation, Field(description="Random changes of training crops")] | None = Field(
+        None, exclude_if=is_unset
+    )
+    foreground_fraction: (
+        Annotated[
+            float,
+            Field(
+                ge=0,
+                le=1,
+                description="Share of the crops that are centred on a region, the others lie anywhere; "
+                "if left out, background and each region are equally likely",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    warmup_steps: (
+        Annotated[
+            int, Field(ge=0, le=10_000, description="Steps at the start of each round in which the learning rate rises")
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
