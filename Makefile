@@ -52,12 +52,12 @@ gpu: setup      ## train and predict on this machine's GPU; fails without one
 	@$(BIN)/python -m fedward_node.trainer gpu
 	@$(BIN)/pytest -q tests/gpu
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
-	@$(BIN)/python -m tests.kube.build
+	@$(BIN)/python -m hack.kube.build
 
 kube-up: setup  ## start two clusters without real nodes for manual tests; prints how to connect
-	@$(BIN)/python -m tests.kube.local_clusters up
+	@$(BIN)/python -m hack.kube.local_clusters up
 kube-down: setup ## stop them
-	@$(BIN)/python -m tests.kube.local_clusters down
+	@$(BIN)/python -m hack.kube.local_clusters down
 
 nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/prepare_nodes.sh
@@ -70,9 +70,9 @@ upgrade: setup  ## upgrade the previous release on such clusters while a job run
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at
-	@$(BIN)/python -m tests.e2e.demo up
+	@$(BIN)/python -m hack.federation.demo up
 cluster-demo-down: setup ## end it
-	@$(BIN)/python -m tests.e2e.demo down
+	@$(BIN)/python -m hack.federation.demo down
 
 docs: setup     ## build the documentation into out/site
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --quiet --site-dir out/site

@@ -13,13 +13,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from hack.kube.api import Api
+from hack.kube.build import MISSING, binaries
+from hack.kube.control_plane import ControlPlane
+from hack.kube.waiting import wait_until
 from tests.cluster.commands import run_kubectl
 from tests.cluster.conftest import control_plane
 from tests.cluster.operators import GROUP, POLICY, ROOT, Federation, Operator
-from tests.kube.api import Api
-from tests.kube.build import MISSING, binaries
-from tests.kube.control_plane import ControlPlane
-from tests.kube.waiting import wait_until
 
 from bench import Row
 

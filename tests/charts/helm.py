@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from tests.kube.build import cache
+from hack.kube.build import cache
 
 ROOT = Path(__file__).resolve().parents[2]
 CHARTS = {"hub": ROOT / "charts/fedward-hub", "site": ROOT / "charts/fedward-site"}

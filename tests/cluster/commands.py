@@ -8,8 +8,8 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.kube.build import binaries
-from tests.kube.control_plane import ControlPlane
+from hack.kube.build import binaries
+from hack.kube.control_plane import ControlPlane
 
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl
 

@@ -8,11 +8,11 @@ import itertools
 import sys
 
 import pytest
+from hack.kube.build import MISSING, binaries
+from hack.kube.control_plane import ControlPlane
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tests.cluster.commands import run_kubectl
 from tests.cluster.operators import POLICY, ROOT, Federation, jobs
-from tests.kube.build import MISSING, binaries
-from tests.kube.control_plane import ControlPlane
-from tests.kube.waiting import PATIENCE_S, wait_until
 
 _numbers = itertools.count()
 

@@ -15,11 +15,11 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
+from hack.kube.control_plane import ControlPlane, free_ports
+from hack.kube.waiting import wait_until
 from prometheus_client.parser import text_string_to_metric_families
 from tests.charts.helm import roles
 from tests.cluster.commands import kubectl_of
-from tests.kube.control_plane import ControlPlane, free_ports
-from tests.kube.waiting import wait_until
 
 from fedward_cli.cluster.kubectl import apply
 from fedward_cli.cluster.sites import rights

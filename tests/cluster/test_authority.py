@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import pytest
 from cryptography import x509
+from hack.kube.waiting import wait_until
 from tests.cluster.invitations import Invitation
 from tests.cluster.operators import FEDERATION, make_secret, read_secret
-from tests.kube.waiting import wait_until
 
 from fedward_protocol.pki import Authority
 

@@ -3,9 +3,9 @@
 import json
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.operators import GROUP, POLICY, container, names, set_status, the_pod
 from tests.cluster.test_inspections import policy_of, status_of
-from tests.kube.waiting import wait_until
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator.conditions import find

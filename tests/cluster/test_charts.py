@@ -11,6 +11,9 @@ from typing import Any
 
 import pytest
 import yaml
+from hack.kube.build import MONITORING, cache
+from hack.kube.control_plane import ControlPlane
+from hack.kube.waiting import wait_until
 from tests import releases
 from tests.charts import jobs
 from tests.charts.helm import (
@@ -30,9 +33,6 @@ from tests.charts.helm import (
 from tests.cluster.commands import run_kubectl
 from tests.cluster.conftest import control_plane
 from tests.cluster.operators import GROUP, make, names, resource
-from tests.kube.build import MONITORING, cache
-from tests.kube.control_plane import ControlPlane
-from tests.kube.waiting import wait_until
 
 from fedward_operator.pods import explain_refusal
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.commands import run_kubectl
 from tests.cluster.operators import GROUP, POLICY, end_pod, jobs, names, the_pod
-from tests.kube.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

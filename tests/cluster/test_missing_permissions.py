@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.commands import run_kubectl
-from tests.kube.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

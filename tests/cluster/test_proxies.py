@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.invitations import Invitation
-from tests.kube.waiting import wait_until
 from tests.process.tinyproxy import MISSING, PASSWORD, PROGRAM, REFUSED, Tinyproxy
 
 pytestmark = [pytest.mark.cluster, pytest.mark.skipif(PROGRAM is None, reason=MISSING)]

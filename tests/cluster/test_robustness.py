@@ -7,10 +7,10 @@ import signal
 import urllib.error
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.commands import run_kubectl
 from tests.cluster.crashing import CRASHED
 from tests.cluster.operators import GROUP, POLICY, Operator, end_pod, jobs, make, names, site_jobs, the_pod
-from tests.kube.waiting import wait_until
 
 from fedward_operator.main import LEADERSHIP_LOST
 

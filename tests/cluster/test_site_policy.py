@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.commands import fedward, run_kubectl
 from tests.cluster.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
-from tests.kube.waiting import wait_until
 
 from fedward_operator.diagnosis import diagnose
 

@@ -7,12 +7,12 @@ import os
 import subprocess
 
 import pytest
+from hack.kube.build import binaries
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tests.charts.helm import MISSING, ROOT, VALUES, helm
 from tests.cluster.commands import run_kubectl
 from tests.cluster.conftest import control_plane
 from tests.cluster.operators import end_pod, make_volume, the_pod
-from tests.kube.build import binaries
-from tests.kube.waiting import PATIENCE_S, wait_until
 
 pytestmark = [
     pytest.mark.cluster,

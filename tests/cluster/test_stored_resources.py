@@ -3,13 +3,13 @@
 import json
 
 import pytest
+from hack.kube.build import MISSING, binaries
+from hack.kube.control_plane import ControlPlane
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tests import releases
 from tests.cluster.commands import kubectl_of, run_kubectl
 from tests.cluster.operators import POLICY, ROOT, resource
 from tests.cluster.test_custom_resources import SITE_JOB, changed
-from tests.kube.build import MISSING, binaries
-from tests.kube.control_plane import ControlPlane
-from tests.kube.waiting import PATIENCE_S, wait_until
 
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_operator.api.job import FederatedJobSpec

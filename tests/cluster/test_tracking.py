@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.cluster.operators import POLICY, end_pod, names, the_pod
-from tests.kube.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 

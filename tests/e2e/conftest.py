@@ -9,10 +9,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.e2e.installation import Installation, archives
-from tests.kube.build import MISSING, binaries
-from tests.kube.container_runtime import unmount_below
-from tests.kube.network import CONSOLE
+from hack.federation.installation import Installation, archives
+from hack.kube.build import MISSING, binaries
+from hack.kube.container_runtime import unmount_below
+from hack.kube.network import CONSOLE
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
 
 _NEEDED = ("containerd", "runc", "ctr", "nsenter", "iptables", "ip")

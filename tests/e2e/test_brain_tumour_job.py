@@ -9,10 +9,10 @@ import time
 from pathlib import Path
 
 import pytest
+from hack.federation.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape, volume, wait_for_no_objects
+from hack.federation.prometheus import Prometheus
+from hack.kube.waiting import wait_until
 from mlflow import MlflowClient
-from tests.e2e.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape, volume, wait_for_no_objects
-from tests.e2e.prometheus import Prometheus
-from tests.kube.waiting import wait_until
 from tests.monitoring.prometheus import queries
 
 pytestmark = pytest.mark.e2e

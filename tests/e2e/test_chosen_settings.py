@@ -6,8 +6,8 @@ import json
 
 import pytest
 import yaml
-from tests.e2e.installation import RESEARCH, ROOT, ended, policy
-from tests.kube.waiting import wait_until
+from hack.federation.installation import RESEARCH, ROOT, ended, policy
+from hack.kube.waiting import wait_until
 
 from fedward_operator.conditions import find
 

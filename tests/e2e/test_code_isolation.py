@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from tests.e2e.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape
+from hack.federation.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape
 
 pytestmark = pytest.mark.e2e
 

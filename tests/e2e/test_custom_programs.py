@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.e2e.installation import RESEARCH, ROOT, ended
+from hack.federation.installation import RESEARCH, ROOT, ended
 
 from fedward_operator.conditions import find
 

@@ -13,8 +13,8 @@ from datetime import UTC, datetime
 import numpy as np
 import pytest
 from cryptography import x509
-from tests.e2e.installation import RESEARCH, ROOT, ended, has_successor, pods, volume
-from tests.kube.waiting import PATIENCE_S, wait_until
+from hack.federation.installation import RESEARCH, ROOT, ended, has_successor, pods, volume
+from hack.kube.waiting import PATIENCE_S, wait_until
 
 from fedward_protocol.tensors import read_tensors
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from tests.e2e.installation import GPU, RESEARCH, ended, example, pods
-from tests.kube.waiting import wait_until
+from hack.federation.installation import GPU, RESEARCH, ended, example, pods
+from hack.kube.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.e2e.installation import DOMAIN, ROOT, archives, ended
-from tests.kube import essentials
-from tests.kube.build import build, cache
-from tests.kube.component import Component
-from tests.kube.container_runtime import PAUSE, unmount_below
-from tests.kube.machine import make_cgroup
-from tests.kube.network import Namespace
-from tests.kube.waiting import PATIENCE_S, wait_until
+from hack.federation.installation import DOMAIN, ROOT, archives, ended
+from hack.kube import essentials
+from hack.kube.build import build, cache
+from hack.kube.component import Component
+from hack.kube.container_runtime import PAUSE, unmount_below
+from hack.kube.machine import make_cgroup
+from hack.kube.network import Namespace
+from hack.kube.waiting import PATIENCE_S, wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 

@@ -6,8 +6,8 @@ import time
 from functools import partial
 
 import pytest
-from tests.e2e.installation import RESEARCH, ended, wait_for_no_objects
-from tests.kube.waiting import wait_until
+from hack.federation.installation import RESEARCH, ended, wait_for_no_objects
+from hack.kube.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 

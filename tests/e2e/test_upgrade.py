@@ -11,10 +11,10 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from hack.federation import installation
+from hack.federation.installation import RESEARCH, ROOT, ended, pods, volume
+from hack.kube.waiting import wait_until
 from tests import releases
-from tests.e2e import installation
-from tests.e2e.installation import RESEARCH, ROOT, ended, pods, volume
-from tests.kube.waiting import wait_until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 

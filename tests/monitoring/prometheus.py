@@ -17,8 +17,8 @@ from threading import Thread
 from typing import Any, Self
 
 import pytest
-from tests.kube.component import Component
-from tests.kube.control_plane import free_ports
+from hack.kube.component import Component
+from hack.kube.control_plane import free_ports
 
 CHARTS = Path(__file__).resolve().parents[2] / "charts"
 PROMETHEUS = shutil.which("prometheus")

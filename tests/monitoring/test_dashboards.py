@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.kube.waiting import PATIENCE_S, wait_until
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page, needs_prometheus, queries
 from tests.process.toy_federation import PROGRAM, config_map
 

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from tests.kube.waiting import wait_until
+from hack.kube.waiting import wait_until
 
 _HOP_BY_HOP = {"connection", "transfer-encoding", "content-length", "host"}
 

@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import numpy as np
 import pytest
+from hack.kube.waiting import wait_until
 from safetensors.numpy import load_file
 from tests import releases
-from tests.kube.waiting import wait_until
 
 from fedward_cli.local.folder import Folder
 from fedward_cli.local.processes import Ports, environment

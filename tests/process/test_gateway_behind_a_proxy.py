@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.kube.waiting import wait_until
+from hack.kube.waiting import wait_until
 from tests.process.hospital import SITE
 from tests.process.tinyproxy import MISSING, PASSWORD, PROGRAM, REFUSED, Tinyproxy
 

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from hack.kube.waiting import PATIENCE_S
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
-from tests.kube.waiting import PATIENCE_S
 from tests.process.toy_federation import PROGRAM, SITES, documents, federate
 
 from fedward_cli.errors import InputError

@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 import requests
+from hack.kube.control_plane import free_ports, listens
+from hack.kube.waiting import wait_until
 from mlflow import MlflowClient, MlflowException
 from mlflow.utils.rest_utils import verify_rest_response
-from tests.kube.control_plane import free_ports, listens
-from tests.kube.waiting import wait_until
 from tests.process.mlflow_proxy import FaultyProxy
 from tests.process.toy_federation import documents, federate
 from tests.unit.cli.tracked import SITES, write_rounds

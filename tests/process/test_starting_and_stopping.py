@@ -17,8 +17,8 @@ import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from tests.kube.control_plane import free_ports
-from tests.kube.waiting import wait_until
+from hack.kube.control_plane import free_ports
+from hack.kube.waiting import wait_until
 from tests.process.toy_federation import documents
 
 from fedward_protocol.pki import Authority, Identity, aggregator_name

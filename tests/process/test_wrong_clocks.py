@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from tests.kube.waiting import wait_until
+from hack.kube.waiting import wait_until
 from tests.process.hospital import SITE
 
 from fedward_cli.local.folder import locked

@@ -8,8 +8,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from tests.kube.control_plane import free_ports, listens
-from tests.kube.waiting import wait_until
+from hack.kube.control_plane import free_ports, listens
+from hack.kube.waiting import wait_until
 
 PROGRAM = shutil.which("tinyproxy", path=f"{os.environ.get('PATH', '')}{os.pathsep}/usr/sbin")
 MISSING = "no tinyproxy: install the package of that name"

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from tests.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S
 
 from fedward_cli.local.processes import Command, Crash, Supervisor, environment
 

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 import yaml
+from hack.kube.build import binaries
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.kube.build import binaries
 
 from fedward_cli.job_file import load_job
 from fedward_cli.yaml_text import YamlError, dump_all, load_all

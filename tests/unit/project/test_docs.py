@@ -14,7 +14,7 @@ from fedward_server.state import Phase
 
 ROOT = Path(__file__).resolve().parents[3]
 TROUBLESHOOTING = ROOT / "docs/troubleshooting.md"
-PAGES = sorted([ROOT / "README.md", ROOT / "tests/kube/README.md", *(ROOT / "docs").rglob("*.md")])
+PAGES = sorted([ROOT / "README.md", ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
 SOURCES = [
     *(
         path

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import numpy as np
 import pytest
-from tests.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S
 from tests.unit.node.factories import FEDERATION, SITE
 
 from fedward_node.trainer.agent import Assignment, take_part

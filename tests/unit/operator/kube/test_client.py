@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import pytest
 import yaml
 from aiohttp import web
-from tests.kube.certificates import ClusterAuthority
+from hack.kube.certificates import ClusterAuthority
 
 from fedward_operator.kube import client as module
 from fedward_operator.kube.client import ApiError, Client, UnavailableError, load_configuration

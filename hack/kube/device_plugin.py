@@ -10,7 +10,7 @@ from typing import Any
 
 import grpc
 
-messages, services = grpc.protos_and_services("tests/kube/device_plugin.proto")
+messages, services = grpc.protos_and_services("hack/kube/device_plugin.proto")
 
 _LOOK_S = 0.1
 _REGISTER_S = 5.0

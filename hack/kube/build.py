@@ -1,4 +1,4 @@
-"""Install Kubernetes and what its tests need: `python -m tests.kube.build [NAME...]`."""
+"""Install Kubernetes and what its tests need: `python -m hack.kube.build [NAME...]`."""
 
 from __future__ import annotations
 

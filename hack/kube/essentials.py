@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from tests.kube import scratch_image
-from tests.kube.container_runtime import PAUSE
+
+from hack.kube import scratch_image
+from hack.kube.container_runtime import PAUSE
 
 _PAUSE_SOURCE = """\
 package main

@@ -1,4 +1,4 @@
-"""Clusters of a hub and a hospital for manual tests: `python -m tests.kube.local_clusters up` and `down`."""
+"""Clusters of a hub and a hospital for manual tests: `python -m hack.kube.local_clusters up` and `down`."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.kube.build import MISSING, binaries, cache
-from tests.kube.component import kill_all
-from tests.kube.control_plane import ControlPlane
+from hack.kube.build import MISSING, binaries, cache
+from hack.kube.component import kill_all
+from hack.kube.control_plane import ControlPlane
 
 
 def up(folder: Path) -> int:

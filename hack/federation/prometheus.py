@@ -9,9 +9,10 @@ from typing import Any
 from urllib.parse import quote
 
 import yaml
-from tests.kube import scratch_image
-from tests.kube.cluster import Cluster
-from tests.kube.waiting import PATIENCE_S
+
+from hack.kube import scratch_image
+from hack.kube.cluster import Cluster
+from hack.kube.waiting import PATIENCE_S
 
 NAMESPACE = "monitoring"
 """The namespace that the charts' networkPolicy.scrapers allows by default."""

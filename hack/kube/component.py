@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 
-from tests.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S
 
 _STOP_S = 10.0
 _POLL_S = 0.05

@@ -16,10 +16,10 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
-from tests.kube.certificates import ClusterAuthority
-from tests.kube.component import Component
-from tests.kube.nodes import GPU, STAGES, node
-from tests.kube.waiting import PATIENCE_S
+from hack.kube.certificates import ClusterAuthority
+from hack.kube.component import Component
+from hack.kube.nodes import GPU, STAGES, node
+from hack.kube.waiting import PATIENCE_S
 
 _AGAIN_S = 0.2
 _ADMINISTRATORS = ("system:masters",)

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.kube.component import Component
-from tests.kube.network import Namespace
+from hack.kube.component import Component
+from hack.kube.network import Namespace
 
 PAUSE = "localhost/pause:1"
 _PLUGINS = ("/usr/lib/cni", "/opt/cni/bin")

@@ -1,4 +1,4 @@
-"""The federation of the end-to-end tests as a demo: `python -m tests.e2e.demo up`, and `down` when done."""
+"""The federation of the end-to-end tests as a demo: `python -m hack.federation.demo up`, and `down` when done."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import shutil
 import sys
 from pathlib import Path
 
-from tests.e2e.installation import RESEARCH, Installation, archives
-from tests.kube.build import MISSING, binaries
-from tests.kube.component import command_of, kill_all
-from tests.kube.container_runtime import ContainerRuntime, unmount_below
-from tests.kube.network import Namespace
+from hack.federation.installation import RESEARCH, Installation, archives
+from hack.kube.build import MISSING, binaries
+from hack.kube.component import command_of, kill_all
+from hack.kube.container_runtime import ContainerRuntime, unmount_below
+from hack.kube.network import Namespace
 
 FOLDER = Path("/var/tmp/fedward-demo")
 _JOB = "brain-tumour"

@@ -1,6 +1,6 @@
 """Provision a volume in memory, of the requested size, for each claim of the cluster's default class.
 
-`python -m tests.kube.volume_provisioner KUBECONFIG FOLDER NODE`
+`python -m hack.kube.volume_provisioner KUBECONFIG FOLDER NODE`
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from tests.kube.api import Api
-from tests.kube.essentials import STORAGE_CLASS
+from hack.kube.api import Api
+from hack.kube.essentials import STORAGE_CLASS
 
 _EVERY_S = 0.5
 _USER = 65532

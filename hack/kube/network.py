@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from tests.kube.control_plane import Host
+from hack.kube.control_plane import Host
 
 CONSOLE = "10.200.0.254"
 """This machine's address for the others; kubectl and helm connect from it."""

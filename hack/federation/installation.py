@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from tests.e2e import prometheus
-from tests.kube.build import FOR_NODES, binaries, build, cache
-from tests.kube.cluster import Cluster, hub_and_hospital
-from tests.kube.device_plugin import DevicePlugin
-from tests.kube.machine import DEVICE_PLUGINS
-from tests.kube.waiting import PATIENCE_S, wait_until
+
+from hack.federation import prometheus
+from hack.kube.build import FOR_NODES, binaries, build, cache
+from hack.kube.cluster import Cluster, hub_and_hospital
+from hack.kube.device_plugin import DevicePlugin
+from hack.kube.machine import DEVICE_PLUGINS
+from hack.kube.waiting import PATIENCE_S, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 DOMAIN = "fed.example.org"

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from tests.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S
 
 
 class Api:

@@ -8,13 +8,13 @@ import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from tests.kube import essentials
-from tests.kube.component import Component
-from tests.kube.container_runtime import unmount_below
-from tests.kube.control_plane import ControlPlane
-from tests.kube.machine import Machine
-from tests.kube.network import Namespace
-from tests.kube.waiting import wait_until
+from hack.kube import essentials
+from hack.kube.component import Component
+from hack.kube.container_runtime import unmount_below
+from hack.kube.control_plane import ControlPlane
+from hack.kube.machine import Machine
+from hack.kube.network import Namespace
+from hack.kube.waiting import wait_until
 
 
 class Cluster:
@@ -84,7 +84,7 @@ class Cluster:
         self.network.remove()
 
     def _help(self, module: str, *arguments: str) -> None:
-        command = [sys.executable, "-m", f"tests.kube.{module}", *arguments]
+        command = [sys.executable, "-m", f"hack.kube.{module}", *arguments]
         self._helpers.append(Component(command, self._folder / f"{module}.log", module))
 
     def _names_are_answered(self) -> bool:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from tests.kube.build import cache
-from tests.kube.component import Component
-from tests.kube.container_runtime import ContainerRuntime, unmount_below
-from tests.kube.control_plane import ControlPlane
-from tests.kube.network import Namespace
-from tests.kube.waiting import wait_until
+from hack.kube.build import cache
+from hack.kube.component import Component
+from hack.kube.container_runtime import ContainerRuntime, unmount_below
+from hack.kube.control_plane import ControlPlane
+from hack.kube.network import Namespace
+from hack.kube.waiting import wait_until
 
 _CGROUPS = Path("/sys/fs/cgroup")
 DEVICE_PLUGINS = Path("/var/lib/kubelet/device-plugins")

@@ -1,6 +1,6 @@
 """Enforce NetworkPolicies on a node with iptables, because Debian has no network plugin that does.
 
-`python -m tests.kube.network_policy_agent KUBECONFIG NAMESPACE`
+`python -m hack.kube.network_policy_agent KUBECONFIG NAMESPACE`
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ import sys
 import time
 from pathlib import Path
 
-from tests.kube.api import Api
-from tests.kube.network_policies import CHAIN, Scene, rules
+from hack.kube.api import Api
+from hack.kube.network_policies import CHAIN, Scene, rules
 
 _EVERY_S = 0.3
 

@@ -1,0 +1,1 @@
+"""A hub and three hospitals, installed with the charts on real clusters."""
