@@ -1,0 +1,102 @@
+"""A task's weights: those received, those returned, and those that stay at the site."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from fedward.job_file import Job
+from fedward.models import Arrays, Model, check_shapes, load_into, unwrapped
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import read_tensors, write_tensors
+
+
+class DivergedError(RefusedError):
+    """The trained weights are not finite. Another attempt may succeed, unlike after other refusals."""
+
+
+class Exchange:
+    """The weight files of one task."""
+
+    def __init__(self, current: Job, fields: Mapping[str, Any]) -> None:
+        self._job = current
+        self._model = Path(fields["model"])
+        self._output = Path(fields["output"])
+        self._contributed_round: int = fields.get("contributed_round", 0)
+        self._anchor: dict[str, Any] = {}
+        self.round: int = fields["round"]
+        self.trains: bool = fields["trains"]
+        self.steps: int = fields["steps"]
+
+    def load(self, model: Model) -> None:
+        """Copy the received weights and the site's own tensors into the model."""
+        weights = read_tensors(self._model)
+        if any(map(self._stays_local, weights)):
+            weights |= self._read_local()
+        load_into(model, weights)
+
+    def squared_distance(self, model: Any) -> Any:
+        """Return ‖w - w_global‖² over the shared parameters."""
+        import torch
+
+        parameters = {name: each for name, each in unwrapped(model).named_parameters() if not self._stays_local(name)}
+        if not self._anchor:
+            received = read_tensors(self._model)
+            self._anchor = {name: torch.from_numpy(received[name]).to(each.device) for name, each in parameters.items()}
+        distances = [(each - self._anchor[name]).square().sum() for name, each in parameters.items()]
+        return torch.stack(distances).sum()
+
+    def write(self, trained: Arrays) -> None:
+        """Write the trained weights. Tensors named by `model.local` stay here; the file has their received values."""
+        received = read_tensors(self._model)
+        check_shapes(trained, received)
+        for name, values in trained.items():
+            if not np.isfinite(values).all():
+                detail = f"{name} is not finite after training; try a lower learning rate, or no mixed precision"
+                raise DivergedError(Reason.TRAINING_FAILED, detail)
+        if self.steps and self.round == 1 and all(np.array_equal(trained[name], received[name]) for name in received):
+            detail = "the model was not trained; the job sets training.localSteps, so train for task.steps"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        local = set(filter(self._stays_local, received))
+        if local:
+            own = self._local_file(self.round)
+            write_tensors(own, {name: trained[name] for name in local})
+            for old in self._local_files()[:-1]:  # the last one is needed if this round is repeated
+                old.unlink()
+        write_tensors(self._output, {name: (received if name in local else trained)[name] for name in received})
+
+    def _stays_local(self, name: str) -> bool:
+        return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
+
+    def _read_local(self) -> Arrays:
+        """Return this site's latest own tensors; none before it has trained."""
+        latest = max(self._local_files(), default=None)
+        if latest is not None and latest >= self._local_file(self._contributed_round):
+            return read_tensors(latest)
+        if self._contributed_round:
+            detail = (
+                f"the state folder lacks those of round {self._contributed_round}; restore it, or start a new job "
+                "with a lasting folder (on a cluster, the policy's stateVolume)"
+            )
+            raise RefusedError(Reason.LOCAL_LAYERS_LOST, detail)
+        if self._model_round:
+            message = f"this site has no values of model.local in round {self.round}, and uses the initial ones"
+            warnings.warn(message, stacklevel=4)
+        return {}
+
+    @property
+    def _model_round(self) -> int:
+        return self.round - 1 if self.trains else self.round
+
+    def _local_file(self, round_number: int) -> Path:
+        return self._job.state / f"local-{round_number:05}.safetensors"
+
+    def _local_files(self) -> list[Path]:
+        """Return the files of this site's own tensors that are not newer than the received model, oldest first."""
+        newest = self._local_file(self._model_round)
+        return sorted(each for each in self._job.state.glob("local-*.safetensors") if each <= newest)

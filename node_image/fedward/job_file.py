@@ -1,0 +1,67 @@
+"""What a training program is started with."""
+
+from __future__ import annotations
+
+import functools
+import json
+import os
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+VARIABLE = "FEDWARD_JOB"
+"""Environment variable that names the job file, which the trainer agent writes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One site's part in a federated job.
+
+    Attributes:
+        plan: the job's plan (`fedward_protocol.plan.Plan`) as JSON, with names such as `localEpochs`.
+        site: the site's name; empty at the hub.
+        folders: the data sets' folders, mounted read-only; none at the hub.
+        state: a folder that survives a restart of the program; everything in it may be lost.
+        socket: where the trainer agent listens; None at the hub, where the program only creates the first model.
+        initial: the file for the first model; None at a site.
+        weights: existing weights that the first model starts from.
+    """
+
+    plan: dict[str, Any]
+    site: str
+    folders: tuple[Path, ...]
+    state: Path
+    socket: str | None = None
+    initial: Path | None = None
+    weights: Path | None = None
+
+    @property
+    def data(self) -> Path | None:
+        """The data set's folder; None at the hub, where the program runs without data."""
+        return self.folders[0] if self.folders else None
+
+    def write(self, path: Path) -> None:
+        """Write the job file."""
+        fields = {name: getattr(self, name) for name in self.__slots__}
+        path.write_text(json.dumps(fields | {"folders": [str(each) for each in self.folders]}, default=str))
+
+    @classmethod
+    def read(cls, path: Path) -> Job:
+        """Read the job file."""
+        fields = json.loads(path.read_text())
+        for name in ("state", "initial", "weights"):
+            fields[name] = Path(fields[name]) if fields[name] else None
+        return cls(**fields | {"folders": tuple(map(Path, fields["folders"]))})
+
+
+@functools.cache
+def job() -> Job:
+    """Return the job that this program was started for.
+
+    Raises:
+        RuntimeError: the program was not started by Fedward.
+    """
+    path = os.environ.get(VARIABLE)
+    if path is None:
+        raise RuntimeError("no federation to connect to; start the program with: fedward run PROGRAM --site NAME=DIR")
+    return Job.read(Path(path))

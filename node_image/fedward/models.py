@@ -1,0 +1,85 @@
+"""The tensors of a program's model: reading, checking and loading them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from fnmatch import fnmatchcase
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_protocol.reasons import Reason, RefusedError
+
+Model: TypeAlias = Any
+"""A torch.nn.Module, or a mapping from names to tensors or numpy arrays."""
+
+Arrays: TypeAlias = dict[str, NDArray[np.float32]]
+
+
+def unwrapped(model: Any) -> Any:
+    """Return the module inside DistributedDataParallel or torch.compile."""
+    while type(model).__name__ in ("DistributedDataParallel", "DataParallel", "OptimizedModule"):
+        model = model._orig_mod if hasattr(model, "_orig_mod") else model.module
+    return model
+
+
+def _tensors(model: Model) -> dict[str, Any]:
+    """Return the floating-point tensors of a model, which share its memory."""
+    found = model if isinstance(model, Mapping) else unwrapped(model).state_dict()
+    for name, each in found.items():
+        if not hasattr(each, "dtype"):
+            detail = f"{name} is no tensor but a {type(each).__name__}; combine modules in a torch.nn.ModuleDict"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        if "complex" in str(each.dtype):
+            detail = f"{name} is complex, which cannot be exchanged; store torch.view_as_real() of it in the model"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+    return {name: each for name, each in found.items() if "float" in str(each.dtype)}
+
+
+def arrays_of(model: Model) -> Arrays:
+    return {
+        name: np.asarray(each.detach().cpu().float() if hasattr(each, "detach") else each, np.float32)
+        for name, each in _tensors(model).items()
+    }
+
+
+def check_first(model: Arrays, local: Sequence[str]) -> None:
+    """Check the federation's first model, and that each pattern of `model.local` matches a tensor.
+
+    Raises:
+        RefusedError: TRAINING_FAILED.
+    """
+    for name, values in model.items():
+        if not np.isfinite(values).all():
+            detail = f"{name} has values that are not finite before training; for a constant, use persistent=False"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+    for pattern in local:
+        if not any(fnmatchcase(name, pattern) for name in model):
+            detail = f"model.local: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+
+
+def load_into(model: Model, weights: Mapping[str, NDArray[np.float32]]) -> None:
+    own = _tensors(model)
+    check_shapes(own, weights)
+    for name, tensor in own.items():
+        if isinstance(tensor, np.ndarray):
+            tensor[...] = weights[name]
+        else:
+            import torch
+
+            tensor.detach().copy_(torch.from_numpy(weights[name]))
+
+
+def check_shapes(own: Mapping[str, Any], expected: Mapping[str, Any]) -> None:
+    """Check that the program's model has the federation's tensors.
+
+    Raises:
+        RefusedError: TRAINING_FAILED.
+    """
+    for name in sorted(own.keys() | expected.keys()):
+        here, there = (tuple(each[name].shape) if name in each else "missing" for each in (own, expected))
+        if here != there:
+            detail = f"{name} is {here} in the program's model and {there} in the federation's"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)

@@ -1,0 +1,209 @@
+"""One round's work, as a training program sees it."""
+
+from __future__ import annotations
+
+import math
+import sys
+import time
+import warnings
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+from fedward.exchange import Exchange
+from fedward.models import Model, arrays_of
+from fedward_protocol.plan import MOST_METRICS, metric_name
+from fedward_protocol.reasons import Reason, RefusedError
+
+if TYPE_CHECKING:
+    from fedward.client import Federation
+
+
+Metric: TypeAlias = float | tuple[float, int]
+"""A mean over the site's validation cases, or the sum over cases and their number."""
+
+
+class Task:
+    """One round's work.
+
+    Attributes:
+        round: 1 to `rounds`; 0 for an evaluation of the first model.
+        rounds: number of rounds in the job.
+        trains: whether to train; otherwise only metrics are wanted.
+        evaluates: whether metrics of the received model are wanted.
+        epochs: passes over the training data in this round; 0 where the task only evaluates or the job counts steps.
+        steps: optimiser steps in this round; 0 where the task only evaluates or the job counts epochs.
+        learning_rate: `training.optimizer.lr`, by the job's schedule over all rounds.
+        seed: for this site's random numbers in this round; the same after a restart.
+    """
+
+    def __init__(self, federation: Federation, fields: Mapping[str, Any]) -> None:
+        self._federation, self._job = federation, federation._job
+        self._number: int = fields["number"]
+        self._exchange = Exchange(self._job, fields)
+        self._is_answered = False
+        self._seconds = {"evaluate": 0.0, "train": 0.0}
+        self.round: int = fields["round"]
+        self.rounds: int = fields["rounds"]
+        self.trains: bool = fields["trains"]
+        self.evaluates: bool = fields["evaluates"]
+        self.epochs: int = fields["epochs"]
+        self.steps: int = fields["steps"]
+        self.learning_rate: float = fields["learning_rate"]
+        self.seed: int = fields["seed"]
+        self._stage, self._since = "evaluate" if self.evaluates else "train", time.monotonic()
+
+    @property
+    def stopped(self) -> bool:
+        """Whether the result is no longer wanted. Leave the training loop then; the next task follows.
+
+        A program that ignores this is killed after 30 seconds and started again.
+        """
+        return self._is_answered or self._federation._is_stopped(self._number)
+
+    def load(self, model: Model) -> None:
+        """Copy the global weights into the model, in place; tensors named by `model.local` get this site's own values.
+
+        Raises:
+            RefusedError: the model's tensors are not the federation's, or this site's own values are lost.
+        """
+        self._exchange.load(model)
+
+    def progress(
+        self,
+        fraction: float,
+        *,
+        loss: float = math.nan,
+        cases: int = 0,
+        stage: str = "train",
+        data_wait: float | None = None,
+        amp_scale: float | None = None,
+    ) -> None:
+        """Report progress to `fedward run`, `fedward watch` and Grafana. Calling it is optional.
+
+        Args:
+            fraction: of the stage, 0 to 1.
+            loss: of the last step.
+            cases: training cases processed since the last call.
+            stage: "evaluate" or "train".
+            data_wait: seconds spent waiting for data since the last call; stays in the hospital.
+            amp_scale: the factor on the loss in mixed precision; stays in the hospital.
+        """
+        self._enter(stage)
+        if self._federation._is_main:
+            numbers = {"fraction": float(fraction), "loss": float(loss), "cases": int(cases)}
+            optional = {"data_wait": data_wait, "amp_scale": amp_scale}
+            numbers |= {name: float(value) for name, value in optional.items() if value is not None}
+            self._federation._send(progress={"stage": stage, "gpu_uuid": _gpu_uuid(), **numbers})
+
+    def check_metrics(self, metrics: Mapping[str, Metric]) -> None:
+        """Check the metrics' names. Call it before training; `submit` does it too.
+
+        Raises:
+            RefusedError: they are too many, two would be sent under one name, or `evaluation.metric` is missing.
+        """
+        most = self._job.plan["evaluation"].get("maxMetrics") or MOST_METRICS
+        if len(metrics) > most:
+            detail = f"the program reports {len(metrics)} metrics; a job takes {most}, so report fewer"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        for name in metrics:
+            other = self._federation._metric_names.setdefault(metric_name(name), name)
+            if other != name:
+                detail = (
+                    f"the metrics {other!r} and {name!r} would both be sent as {metric_name(name)}; let their first "
+                    "64 characters differ in ASCII letters or digits"
+                )
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
+        wanted = self._job.plan["evaluation"]["metric"]
+        if self.evaluates and wanted and metrics and metric_name(wanted) not in map(metric_name, metrics):
+            detail = (
+                f"evaluation.metric is {wanted}, but the program reports {', '.join(metrics)}; set it to one of them"
+            )
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+
+    def submit(
+        self,
+        model: Model,
+        samples: int,
+        metrics: Mapping[str, Metric] | None = None,
+        *,
+        steps: int = 0,
+        loss: float = math.nan,
+        epsilon: float = 0.0,
+        delta: float = 0.0,
+    ) -> None:
+        """Return the trained model, and the metrics of the model that was received.
+
+        Args:
+            model: the trained model; not read where the task does not train.
+            samples: number of training cases behind it: its weight in the average.
+            metrics: by name; values that are not finite are left out.
+            steps: optimiser steps taken.
+            loss: mean training loss.
+            epsilon: privacy loss of a patient in this job so far, if the program trains with differential privacy.
+            delta: likewise.
+
+        Raises:
+            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1,
+                `evaluation.metric` is not among the metrics, or the task was submitted before.
+        """
+        if self._is_answered:
+            detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        if self.stopped or not self._federation._is_main:
+            return
+        means = self._means(metrics or {})
+        if self.trains:
+            if samples < 1:
+                raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
+            self._exchange.write(arrays_of(model))
+        self._enter(self._stage)
+        result = {"samples": int(samples), "metrics": means, "steps": int(steps), "loss": float(loss)}
+        result |= {"epsilon": float(epsilon), "delta": float(delta)}
+        self._federation._send(submitted={**result, "number": self._number, "seconds": self._seconds})
+        self._is_answered = True
+
+    def proximal_term(self, model: Any) -> Any:
+        """Return FedProx's penalty μ/2 · ‖w - w_global‖², to be added to the loss; μ is `training.proximal`.
+
+        Li et al.: Federated Optimization in Heterogeneous Networks. MLSys 2020. https://arxiv.org/abs/1812.06127
+        """
+        weight = self._job.plan["training"]["proximal"]
+        if not weight:
+            return 0.0
+        return weight / 2 * self._exchange.squared_distance(model)
+
+    def _end(self) -> None:
+        """Check, when the program asks for the next task, that this one was answered."""
+        if self._is_answered or not self._federation._is_main:
+            return
+        if not self.stopped:
+            raise RefusedError(Reason.TRAINING_FAILED, f"the program left round {self.round} without task.submit()")
+        self._federation._send(stopped=self._number)
+
+    def _enter(self, stage: str) -> None:
+        """Add the time since the last call to the stage that ends."""
+        now = time.monotonic()
+        self._seconds[self._stage] += now - self._since
+        self._stage, self._since = stage, now
+
+    def _means(self, metrics: Mapping[str, Metric]) -> dict[str, tuple[float, int]]:
+        """Return each metric's sum over cases and their number."""
+        means = {}
+        for name, value in metrics.items():
+            count = self._federation.validation_cases or 1
+            total, count = value if isinstance(value, tuple) else (float(value) * count, count)
+            if math.isfinite(total):
+                means[metric_name(name)] = (float(total), int(count))
+            else:
+                warnings.warn(f"the metric {name} is {value}; it is left out", stacklevel=3)
+        self.check_metrics(metrics)
+        return means
+
+
+def _gpu_uuid() -> str | None:
+    """Return which GPU the program uses, without importing torch or starting CUDA."""
+    try:
+        cuda = sys.modules["torch"].cuda
+        return str(cuda.get_device_properties(cuda.current_device()).uuid) if cuda.is_initialized() else None
+    except (KeyError, AttributeError, RuntimeError):  # no torch, an old one, or a failing driver
+        return None
