@@ -18,8 +18,9 @@ from typing import IO, Any
 
 import numpy as np
 
+from fedward_node.gateway.accounting import DEFAULT_DELTA, MEANINGFUL_EPSILON, Cost
+from fedward_node.gateway.keys import derive_key
 from fedward_node.gateway.masking import MaskedUpdate
-from fedward_node.gateway.privacy import DEFAULT_DELTA, MEANINGFUL_EPSILON, Cost, derive_key
 from fedward_node.noise import Random, Reals
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, NormClip, Percentile, SparseVector

@@ -23,10 +23,11 @@ from pydantic import TypeAdapter
 from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.filters import Release, filter_update
+from fedward_node.gateway.keys import derive_key, load_key
+from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
-from fedward_node.gateway.privacy import Ledger, derive_key, load_key
 from fedward_node.gateway.relay import check_sender, metric_facts
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.files import digest_file, write_file

@@ -14,8 +14,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy import stats
 
+from fedward_node.gateway.accounting import Cost, gaussian_epsilon
 from fedward_node.gateway.filters import Update, filter_update, sparse_vector
-from fedward_node.gateway.privacy import Cost, gaussian_epsilon
 from fedward_node.noise import Random
 from fedward_protocol.plan import Exclude, Frozen, GaussianNoise, NormClip, Percentile, SparseVector
 from fedward_protocol.reasons import Reason, RefusedError

@@ -14,7 +14,9 @@ from hypothesis import strategies as st
 from scipy import stats
 from scipy.integrate import quad
 
-from fedward_node.gateway.privacy import Cost, Ledger, derive_key, gaussian_delta, gaussian_epsilon, load_key
+from fedward_node.gateway.accounting import Cost, gaussian_delta, gaussian_epsilon
+from fedward_node.gateway.keys import derive_key, load_key
+from fedward_node.gateway.ledger import Ledger
 from fedward_node.noise import Random
 from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.reasons import Reason, RefusedError
@@ -145,7 +147,8 @@ def test_threads_do_not_overspend(ledger):
 _CHARGE = """
 import sys
 from pathlib import Path
-from fedward_node.gateway.privacy import Cost, Ledger
+from fedward_node.gateway.accounting import Cost
+from fedward_node.gateway.ledger import Ledger
 ledger = Ledger(Path(sys.argv[1]))
 for number in range(100000):
     ledger.charge("brats", str(number), Cost(pure=1.0), None)

@@ -1,0 +1,243 @@
+"""The privacy ledger, which adds up what the releases of each data set have cost."""
+
+from __future__ import annotations
+
+import math
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost
+from fedward_node.gateway.migration import copy_ledger
+from fedward_protocol.job_token import Budget, JobToken, PatientBudget
+from fedward_protocol.reasons import Reason, RefusedError
+
+_SCHEMA_VERSION = 2
+_SCHEMA = """
+CREATE TABLE IF NOT EXISTS release (
+    dataset TEXT NOT NULL,
+    id TEXT NOT NULL,
+    guaranteed INTEGER NOT NULL,
+    pure REAL NOT NULL,
+    gaussian REAL NOT NULL,
+    PRIMARY KEY (dataset, id)
+) STRICT, WITHOUT ROWID
+"""
+_REPORTED_SCHEMA = """
+CREATE TABLE IF NOT EXISTS reported (
+    dataset TEXT NOT NULL,
+    job TEXT NOT NULL,
+    round INTEGER NOT NULL,
+    digest TEXT NOT NULL,
+    version INTEGER NOT NULL,
+    epsilon REAL NOT NULL,
+    delta REAL NOT NULL,
+    PRIMARY KEY (dataset, job, round, digest)
+) STRICT, WITHOUT ROWID
+"""
+_ANSWERS_SCHEMA = """
+CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NULL, squares REAL NOT NULL) STRICT
+"""
+"""From version 1: the part of `pure` that is the ε of svt's single values, and the sum of their squares."""
+_LOCK_TIMEOUT_S = 30.0
+
+
+class Ledger:
+    """The privacy loss of each data set over all jobs, in an SQLite file that threads and processes may share."""
+
+    def __init__(self, path: Path) -> None:
+        """Open, create or migrate the ledger, in one transaction.
+
+        Raises:
+            RefusedError: FILTER_FAILED or STORAGE_FULL; the file cannot be read, or is of a newer version.
+        """
+        self._path = path
+        with self._transaction() as connection:
+            (version,) = connection.execute("PRAGMA user_version").fetchone()
+            if version > _SCHEMA_VERSION:
+                detail = (
+                    f"the privacy ledger {path} has version {version}, and this release reads {_SCHEMA_VERSION} at "
+                    "most; run the newer release, and do not delete the file: it records the spent budget"
+                )
+                raise RefusedError(Reason.FILTER_FAILED, detail)
+            if version == 1:
+                connection.execute("ALTER TABLE release RENAME TO release_1")
+            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA):
+                connection.execute(schema)
+            if version == 1:
+                copy_ledger(connection)
+            if version < _SCHEMA_VERSION:
+                connection.execute(f"PRAGMA user_version = {_SCHEMA_VERSION}")
+
+    def charge(self, dataset: str, release: str, cost: Cost | None, budget: Budget | None) -> float | None:
+        """Record a release before it leaves; it is on disk when this returns.
+
+        Args:
+            dataset: the data set's name in the site's policy.
+            release: identifies the release; the same one is charged once.
+            cost: None if no filter gives a guarantee.
+            budget: the data set's budget, if it has one.
+
+        Returns:
+            The ε of all the data set's releases, as for `spent`.
+
+        Raises:
+            RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
+        """
+        with self._transaction() as connection:
+            return _charge(connection, dataset, release, cost, budget)
+
+    def charge_reported(
+        self, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float, budget: PatientBudget | None
+    ) -> float:
+        """Record the privacy loss of a patient in a job so far, as the trainer reports it, before an update leaves.
+
+        A trainer that lost its state repeats a round with other noise. Such a second version is charged in addition.
+
+        Args:
+            dataset: as for `charge`, whose costs are kept apart.
+            update: the job's uid, the round and the digest; the same update is charged once.
+            epsilon: of the job up to this round; 0 if the trainer reports none.
+            delta: likewise.
+            budget: the data set's budget, if it has one.
+
+        Returns:
+            The ε of all jobs.
+
+        Raises:
+            RefusedError: as for `charge`.
+        """
+        with self._transaction() as connection:
+            return _charge_reported(connection, dataset, update, epsilon, delta, budget)
+
+    def charge_update(
+        self,
+        token: JobToken,
+        round_number: int,
+        digest: str,
+        released: str,
+        cost: Cost | None,
+        loss: tuple[float, float],
+    ) -> tuple[float | None, float]:
+        """Do `charge` and `charge_reported` in one transaction: an update that one budget refuses spends neither.
+
+        Args:
+            token: names job, data set and budgets.
+            round_number: of the update.
+            digest: of the trainer's update.
+            released: digest of the filtered update.
+            cost: of the filtered update.
+            loss: the patients' (ε, δ) that the trainer reports.
+
+        Returns:
+            The results of both.
+        """
+        update = (token.job.uid, round_number, digest)
+        release = f"{token.job.uid}/{token.attempt}/{round_number}/{digest}/{released}"
+        with self._transaction() as connection:
+            reported = _charge_reported(connection, token.dataset, update, *loss, token.patient_budget)
+            return _charge(connection, token.dataset, release, cost, token.budget), reported
+
+    def spent(self, dataset: str, delta: float = DEFAULT_DELTA) -> float | None:
+        """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
+        with self._transaction() as connection:
+            return _spent(connection, dataset, delta)
+
+    def reported(self, dataset: str) -> float:
+        """Return the ε of a patient in all jobs, as trainers reported it; 0 if they reported none."""
+        with self._transaction() as connection:
+            return _reported(connection, dataset)[0]
+
+    def datasets(self) -> list[str]:
+        """Return the data sets of which something was released."""
+        with self._transaction() as connection:
+            return [name for (name,) in connection.execute("SELECT DISTINCT dataset FROM release ORDER BY dataset")]
+
+    @contextmanager
+    def _transaction(self) -> Iterator[sqlite3.Connection]:
+        try:
+            with closing(sqlite3.connect(self._path, timeout=_LOCK_TIMEOUT_S, isolation_level=None)) as connection:
+                # EXTRA also syncs the folder: otherwise a power cut could restore the journal, and with it the budget.
+                connection.execute("PRAGMA synchronous = EXTRA")
+                connection.execute("BEGIN IMMEDIATE")
+                try:
+                    yield connection
+                except BaseException:
+                    if connection.in_transaction:  # a full disk has rolled it back already
+                        connection.execute("ROLLBACK")
+                    raise
+                connection.execute("COMMIT")
+        except sqlite3.Error as error:
+            is_full = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL
+            reason = Reason.STORAGE_FULL if is_full else Reason.FILTER_FAILED
+            raise RefusedError(reason, f"privacy ledger {self._path}: {error}") from error
+
+
+def _charge(
+    connection: sqlite3.Connection, dataset: str, release: str, cost: Cost | None, budget: Budget | None
+) -> float | None:
+    parts = cost or Cost()
+    row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
+    is_new = connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
+    spent = _spent(connection, dataset, budget.delta if budget else DEFAULT_DELTA)
+    if is_new and budget is not None and budget.epsilon is not None:
+        if cost is None:
+            detail = "the dataset has a budget, and no filter of this job gives a guarantee"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent is None:
+            detail = "updates without any guarantee left this dataset before it had a budget"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent > budget.epsilon:
+            detail = f"ε would be {spent:.4g}, the budget is {budget.epsilon:.4g}"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+    return spent
+
+
+def _charge_reported(
+    connection: sqlite3.Connection,
+    dataset: str,
+    update: tuple[str, int, str],
+    epsilon: float,
+    delta: float,
+    budget: PatientBudget | None,
+) -> float:
+    insertion = connection.execute(
+        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*), ?5, ?6 FROM reported "
+        "WHERE (dataset, job, round) = (?1, ?2, ?3)",
+        (dataset, *update, epsilon, delta),
+    )
+    spent, spent_delta = _reported(connection, dataset)
+    if insertion.rowcount and budget is not None:
+        query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
+        if connection.execute(query, (dataset,)).fetchone()[0]:
+            detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+        if spent > budget.epsilon or spent_delta > budget.delta:
+            detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
+            detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
+            raise RefusedError(Reason.BUDGET_SPENT, detail)
+    return spent
+
+
+def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float | None:
+    query = "SELECT guaranteed, pure, gaussian FROM release WHERE dataset = ?"
+    total = Cost()
+    for guaranteed, pure, gaussian in connection.execute(query, (dataset,)):
+        if not guaranteed:
+            return None
+        total += Cost(pure, gaussian)
+    migrated = connection.execute("SELECT total, squares FROM answers WHERE dataset = ?", (dataset,)).fetchone()
+    if migrated is None or delta == 0:
+        return total.epsilon(delta)
+    # Version 1 also bounded these by zero-concentrated DP. Without that bound, migrating would spend budget.
+    answers, squares = migrated
+    rho = (squares + total.gaussian) / 2
+    concentrated: float = total.pure - answers + rho + 2 * math.sqrt(-rho * math.log(delta))
+    return min(total.epsilon(delta), concentrated)
+
+
+def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, float]:
+    query = "SELECT max(epsilon), max(delta) FROM reported WHERE dataset = ? GROUP BY job, version"
+    jobs = connection.execute(query, (dataset,)).fetchall()
+    return math.fsum(job[0] for job in jobs), math.fsum(job[1] for job in jobs)
