@@ -43,7 +43,7 @@ from fedward_protocol.plan import (
 )
 from fedward_protocol.tensors import Layout, TensorFile, Values, encode_update, read_tensors, write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import service
+from fedward_server import transfers
 from fedward_server.aggregation import aggregate_round
 from fedward_server.events import UpdateArrived
 from fedward_server.models import Models
@@ -283,7 +283,7 @@ def backdoor(**changes: Any) -> float:
 
 def replay(checked: bool = False) -> float:
     """Send a recorded update again in the next round; return how often it then counts."""
-    with nullcontext() if checked else mock.patch.object(service, "check_header"):
+    with nullcontext() if checked else mock.patch.object(transfers, "check_header"):
         return float(asyncio.run(_replay({"w": np.ones(1, np.float32)}))["w"][0]) - 1
 
 

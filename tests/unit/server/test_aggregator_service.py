@@ -24,7 +24,7 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.tensors import read_tensors
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
-from fedward_server import service
+from fedward_server import transfers
 from fedward_server.state import Phase
 
 
@@ -143,8 +143,8 @@ async def test_a_resumed_upload_may_pause_while_its_gateway_receives_the_earlier
     train, data = await sites[1].receive("train"), update(tmp_path)
     header = sites[1].header(train, data)
     assert await sites[1].submit(header, data, stop_after=1 << 20) == 0
-    monkeypatch.setattr(service, "CHUNK_WAIT_S", 0)
-    monkeypatch.setattr(service, "RESUME_BYTES_PER_S", 1000)
+    monkeypatch.setattr(transfers, "CHUNK_WAIT_S", 0)
+    monkeypatch.setattr(transfers, "RESUME_BYTES_PER_S", 1000)
     assert (await sites[1].submit(header, data)).WhichOneof("body") == "receipt"
 
 

@@ -11,7 +11,7 @@ from fedward_protocol.pki import Identity
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
-from fedward_server import events, service
+from fedward_server import events, transfers
 
 
 async def dismiss(bench, *sites, identity=None, uid=UID):
@@ -56,7 +56,7 @@ async def test_stalled_downloads_of_a_dismissed_site_end_and_free_their_slots(be
     options = (*rpc.CHANNEL_OPTIONS, ("grpc.http2.lookahead_bytes", 1 << 10), ("grpc.http2.bdp_probe", 0))
     async with bench.channel(Identity(FEDERATION, "site", "north"), options=options) as channel:
         stub = FederationStub(channel)
-        unread = [stub.FetchModel(request) for _ in range(service.TRANSFERS)]
+        unread = [stub.FetchModel(request) for _ in range(transfers.TRANSFERS)]
         for call in unread:
             await call.initial_metadata()
         await dismiss(bench, "north")

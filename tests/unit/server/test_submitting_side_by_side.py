@@ -11,7 +11,7 @@ from tests.unit.server.aggregator_bench import Bench, ManualClock, SiteClient, a
 from fedward_protocol.plan import Krum
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server import service
+from fedward_server import transfers
 from fedward_server.state import Phase
 
 MIB = 1 << 20
@@ -34,7 +34,7 @@ def submit_beside(sites, tmp_path):
     stalled = []
 
     async def submit(train, data, queued):
-        for number in range(service.TRANSFERS - 1):
+        for number in range(transfers.TRANSFERS - 1):
             stalled.append(await announce(sites[2], sites[2].header(train, update(tmp_path, number))))
             assert (await stalled[-1].read()).WhichOneof("body") == "resume_from"
         taken = await announce(sites[1], sites[1].header(train, data))

@@ -1,0 +1,165 @@
+"""The `Attend` stream of each site: instructions and heartbeats out, progress and results in."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from functools import partial
+
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.rpc import SUPPORTED, negotiate, peer_identity, to_message
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server import events
+from fedward_server.calls import Context, count_refusal, refusing
+from fedward_server.connections import HEARTBEAT_S, Session, wait_for_change
+from fedward_server.job import Job
+from fedward_server.messages import (
+    check_job,
+    check_metrics,
+    check_not_dismissed,
+    check_site,
+    instruction_for,
+    masking_step,
+    read_metrics,
+)
+from fedward_server.state import JobState, Phase, Step
+
+_LONGEST_TEXT = 200
+
+log = logging.getLogger(__name__)
+
+
+class Attendance:
+    """Serves the sites' streams."""
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+
+    async def attend(self, messages: AsyncIterator[pb.SiteMessage], context: Context) -> AsyncIterator[pb.HubMessage]:
+        """Serve one site's stream, from its hello until either end closes it."""
+        job = self._job
+        hello = (await anext(messages, pb.SiteMessage())).hello
+        async with refusing(job, "Attend", hello.site, context):
+            check_site(peer_identity(context), hello.site, job.state)
+        try:
+            check_job(hello.job, job.state)
+            version = negotiate(SUPPORTED, hello.versions)
+            await job.record(partial(_joined, hello))
+        except RefusedError as error:
+            count_refusal(job, error, hello.site, "Attend")
+            yield pb.HubMessage(abort=to_message(error))
+            return
+        session = job.connections.connect(hello.site, job.clock.now())
+        job.changes.notify()
+        cases = {"training": hello.training_cases, "validation": hello.validation_cases, "skipped": hello.skipped_cases}
+        fields = {"site": hello.site, "round": job.state.round, **cases, "software": hello.software[:_LONGEST_TEXT]}
+        log.info("site attends", extra=fields)
+        receiving = asyncio.create_task(self._receive(session, messages))
+        try:
+            yield pb.HubMessage(
+                welcome=pb.Welcome(version=version, attempt=job.state.attempt, heartbeat_seconds=HEARTBEAT_S)
+            )
+            async for message in self._instructions(session):
+                yield message
+        finally:
+            receiving.cancel()
+            if job.connections.of(hello.site).session is session:
+                job.connections.disconnect(session, job.clock.now())
+                if not job.state.is_over and hello.site not in job.state.dismissed_sites:
+                    job.lost(hello.site)
+            job.changes.notify()
+
+    async def _instructions(self, session: Session) -> AsyncIterator[pb.HubMessage]:
+        """Yield the site's instruction whenever it changes, and heartbeats; end with the session, or after an abort."""
+        job, sent, masked = self._job, None, None
+        heartbeat_at = job.clock.now() + HEARTBEAT_S
+        with job.changes.subscribe() as changed:
+            while not session.over.is_set():
+                changed.clear()
+                instruction = instruction_for(job.state, session.site)
+                if instruction != sent:
+                    yield instruction
+                    sent = instruction
+                    if instruction.HasField("abort"):
+                        return
+                    continue
+                step = masking_step(job.state, session.site, await job.exponents())
+                if step is not None and step != masked:
+                    yield step
+                    masked = step
+                    continue
+                if job.clock.now() >= heartbeat_at:
+                    yield pb.HubMessage(heartbeat=pb.Heartbeat())
+                    heartbeat_at = job.clock.now() + HEARTBEAT_S
+                await wait_for_change(job.clock, changed, heartbeat_at)
+
+    async def _receive(self, session: Session, messages: AsyncIterator[pb.SiteMessage]) -> None:
+        """Take the site's messages until the stream ends; then its session is over."""
+        try:
+            async for message in messages:
+                self._job.connections.seen(session.site, self._job.clock.now())
+                try:
+                    await self._take(session.site, message)
+                except RefusedError as error:
+                    count_refusal(self._job, error, session.site, "Attend")
+        finally:
+            session.over.set()
+            self._job.changes.notify()
+
+    async def _take(self, site: str, message: pb.SiteMessage) -> None:
+        match message.WhichOneof("body"):
+            case "progress":
+                self._job.connections.of(site).progress = message.progress
+            case "evaluation":
+                check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
+                await self._job.record(partial(_evaluated, site, message.evaluation))
+            case "masking":
+                await self._job.record(partial(_posted, site, message.masking))
+            case "failure":
+                await self._job.record(partial(_failed, site, message.failure))
+            case _:
+                pass
+
+
+def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined | None:
+    check_not_dismissed(hello.site, state)
+    check_job(hello.job, state)
+    cases = events.Cases(training=hello.training_cases, validation=hello.validation_cases, skipped=hello.skipped_cases)
+    site = state.sites[hello.site]
+    if site.cases == cases and site.failure is None:
+        return None
+    return events.SiteJoined(at=now, site=hello.site, cases=cases, software=hello.software[:_LONGEST_TEXT])
+
+
+def _posted(site: str, post: pb.MaskingPost, state: JobState, now: float) -> events.MaskingPosted | None:
+    masking = state.masking
+    if masking is None or (post.round, post.step) != (state.round, masking.step) or post.step == Step.MASK:
+        return None
+    if site not in state.round_sites or site in masking.posts.get(post.step, ()):
+        return None
+    return events.MaskingPosted(at=now, site=site, step=post.step, data=post.data)
+
+
+def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -> events.SiteEvaluated | None:
+    check_not_dismissed(site, state)
+    if state.phase is not Phase.EVALUATING or site in state.evaluations:
+        return None
+    if state.latest is None or evaluation.model_digest != state.latest.digest:
+        raise RefusedError(Reason.WRONG_MODEL, "an evaluation of another model than the last")
+    return events.SiteEvaluated(
+        at=now,
+        site=site,
+        round=state.latest.round,
+        metrics=read_metrics(evaluation.metrics),
+        seconds=evaluation.evaluate_seconds,
+    )
+
+
+def _failed(site: str, failure: pb.Refusal, state: JobState, now: float) -> events.SiteFailed | None:
+    if state.is_over or state.sites[site].reason_gone is not None:
+        return None
+    # A newer site may send reasons that are unknown here. A site cannot report SITE_REVOKED: only the hub revokes.
+    is_known = failure.reason in Reason.__members__.values() and failure.reason != Reason.SITE_REVOKED
+    reason = Reason(failure.reason) if is_known else Reason.TRAINING_FAILED
+    return events.SiteFailed(at=now, site=site, reason=reason, message=failure.message[:_LONGEST_TEXT])

@@ -1,0 +1,86 @@
+"""The calls of the hub: observe the job, and dismiss sites."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from functools import partial
+
+from fedward_protocol.pki import Identity
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.rpc import peer_identity
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server import events
+from fedward_server.calls import Context, hub_identity, refusing
+from fedward_server.connections import wait_for_change
+from fedward_server.job import Job
+from fedward_server.messages import (
+    History,
+    check_caller,
+    job_status,
+    round_of,
+)
+from fedward_server.state import JobState
+
+PROGRESS_S = 0.5
+"""How often observers see a site's progress within a stage."""
+
+
+class Supervision:
+    """Serves `Observe` and `Dismiss`.
+
+    Attributes:
+        end_observed: set once the hub has read the job's end.
+    """
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+        self.end_observed = asyncio.Event()
+
+    async def observe(self, request: pb.ObserveRequest, context: Context) -> AsyncIterator[pb.Observation]:
+        """Send the job's history and status, and whatever changes, until the observer leaves."""
+        job = self._job
+        async with refusing(job, "Observe", "", context):
+            peer = peer_identity(context)
+            check_caller(peer, hub_identity(job), Identity(job.plan.federation, "observer", job.plan.job.uid))
+            self._check_uid(request.job)
+        history, read, sent = History(), 0, b""
+        try:
+            with job.changes.subscribe() as changed:
+                while True:
+                    changed.clear()
+                    read, recorded = await job.journal.read(read)
+                    for event in recorded:
+                        for entry in history.add(event):
+                            if round_of(entry) >= request.from_round:
+                                yield entry
+                    status = job_status(job.state, job.connections, 0.0)
+                    if (content := status.SerializeToString(deterministic=True)) != sent:
+                        sent = content
+                        status.updated_at = job.clock.now()
+                        yield pb.Observation(status=status)
+                    await wait_for_change(job.clock, changed, job.clock.now() + PROGRESS_S)
+        finally:
+            if peer == hub_identity(job) and job.state.is_over:
+                self.end_observed.set()
+            job.changes.notify()
+
+    async def dismiss(self, request: pb.DismissRequest, context: Context) -> pb.DismissReply:
+        """Dismiss all of the sites, or none where one of them is not the job's."""
+        job = self._job
+        async with refusing(job, "Dismiss", "", context):
+            check_caller(peer_identity(context), hub_identity(job))
+            self._check_uid(request.job)
+            if strangers := set(request.sites) - set(job.plan.sites):
+                raise RefusedError(Reason.SITE_NOT_IN_PLAN, min(strangers)[:63])
+            for site in request.sites:
+                await job.record(partial(_dismissed, site))
+        return pb.DismissReply()
+
+    def _check_uid(self, job: pb.JobRef) -> None:
+        if job.uid != self._job.plan.job.uid:
+            raise RefusedError(Reason.JOB_UNKNOWN, job.uid[:64])
+
+
+def _dismissed(site: str, state: JobState, now: float) -> events.SiteDismissed | None:
+    return None if state.sites[site].is_dismissed else events.SiteDismissed(at=now, site=site)

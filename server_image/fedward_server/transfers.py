@@ -1,0 +1,215 @@
+"""Send models and receive updates."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from functools import partial
+from typing import Any
+
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.rpc import peer_identity, to_message
+from fedward_protocol.tensors import (
+    Compression,
+    Layout,
+    check_finite,
+    chunk_data,
+    largest_update_nbytes,
+    open_update,
+    read_chunks,
+)
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_server import events
+from fedward_server.aggregation import initial_moments
+from fedward_server.calls import Context, count_refusal, hub_identity, peer_name, refusing
+from fedward_server.job import Job
+from fedward_server.messages import (
+    check_header,
+    check_job,
+    check_not_dismissed,
+    check_round,
+    check_site,
+    is_acknowledged,
+    read_release,
+    read_report,
+)
+from fedward_server.state import JobState
+from fedward_server.uploads import Upload
+
+TRANSFERS = 8
+"""Transfers that run at a time in each direction: they bound the memory, however many sites there are."""
+CHUNK_WAIT_S = 60.0
+"""An upload that sends no chunk for so long makes room for another."""
+RESUME_BYTES_PER_S = 10_000_000
+"""When an upload resumes, its gateway first receives the earlier part again from the trainer, at least this fast."""
+
+
+class Transfers:
+    """Serves `FetchModel` and `SubmitUpdate`."""
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+        self._downloads = asyncio.Semaphore(TRANSFERS)
+        self._uploads = asyncio.Semaphore(TRANSFERS)
+
+    async def fetch_model(self, request: pb.FetchModelRequest, context: Context) -> None:
+        """Send a model's chunks."""
+        await self._transfer("FetchModel", self._send_model(request, context), context)
+
+    async def _send_model(self, request: pb.FetchModelRequest, context: Context) -> AsyncGenerator[bytes]:
+        job, site = self._job, peer_name(context)
+        async with refusing(job, "FetchModel", site, context):
+            if (peer := peer_identity(context)) != hub_identity(job):
+                check_site(peer, peer.name, job.state)
+            model = self._find_model(request)
+        wants_zstd = job.plan.transport.compression == "zstd" and "zstd" in request.accept_compression
+        compression: Compression = "zstd" if wants_zstd else "none"
+        # Opened before the first chunk: a model that is deleted meanwhile is still sent to its end.
+        with job.models.path(model.round).open("rb") as file:
+            async with self._downloads:
+                for chunk in read_chunks(file, request.offset, compression):
+                    yield chunk
+                    if site:
+                        job.connections.of(site).bytes_down += len(chunk)
+                        job.connections.seen(site, job.clock.now())
+
+    def _find_model(self, request: pb.FetchModelRequest) -> events.Model:
+        state = self._job.state
+        check_job(request.job, state)
+        for model in state.kept_models:
+            if model.digest == request.digest:
+                if request.offset > model.nbytes:
+                    raise RefusedError(Reason.WRONG_OFFSET, f"{request.offset} of {model.nbytes} bytes")
+                return model
+        raise RefusedError(Reason.MODEL_UNKNOWN, request.digest.hex()[:64])
+
+    async def _transfer(self, call: str, answers: AsyncGenerator[Any], context: Context) -> None:
+        """Send the answers until there are no more, or the site is dismissed, however long it does not read."""
+        job, site = self._job, peer_name(context)
+        async with refusing(job, call, site, context):
+            check_not_dismissed(site, job.state)
+
+        async def send() -> None:
+            async with aclosing(answers) as sent:
+                async for answer in sent:
+                    await context.write(answer)
+
+        async def dismissed() -> None:
+            with job.changes.subscribe() as changed:
+                while site not in job.state.dismissed_sites:
+                    changed.clear()
+                    await changed.wait()
+
+        sending, watching = asyncio.create_task(send()), asyncio.create_task(dismissed())
+        try:
+            await asyncio.wait({sending, watching}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            watching.cancel()
+            is_cut_off = sending.cancel()
+            await asyncio.gather(sending, watching, return_exceptions=True)
+        if is_cut_off:
+            async with refusing(job, call, site, context):
+                raise RefusedError(Reason.SITE_REVOKED)
+        sending.result()
+
+    async def submit_update(self, parts: AsyncIterator[pb.UpdatePart], context: Context) -> None:
+        """Receive an update: its header, then its chunks from the offset that is asked for."""
+        await self._transfer("SubmitUpdate", self._receive_update(parts, context), context)
+
+    async def _receive_update(
+        self, parts: AsyncIterator[pb.UpdatePart], context: Context
+    ) -> AsyncGenerator[pb.UpdateReply]:
+        job, started = self._job, self._job.clock.now()
+        header = (await anext(parts, pb.UpdatePart())).header
+        async with refusing(job, "SubmitUpdate", header.site, context):
+            check_site(peer_identity(context), header.site, job.state)
+        receipt = pb.Receipt(job=header.job, site=header.site, round=header.round, digest=header.digest)
+        try:
+            check_job(header.job, job.state)
+            if not is_acknowledged(header, job.state):
+                check_header(header, job.state, largest_update_nbytes(job.layout))
+                async with self._uploads:
+                    upload = await asyncio.to_thread(self._open_upload, header)
+                    yield pb.UpdateReply(resume_from=upload.offset)
+                    if not await self._receive_chunks(header, upload, parts):
+                        return
+                    await asyncio.to_thread(_verify, upload, job.layout, job.plan.aggregation.is_secure)
+                try:
+                    await job.record(partial(_arrived, header, started))
+                except RefusedError:
+                    upload.reopen()
+                    raise
+            yield pb.UpdateReply(receipt=receipt)
+        except RefusedError as error:
+            count_refusal(job, error, header.site, "SubmitUpdate")
+            yield pb.UpdateReply(refusal=to_message(error))
+
+    def _open_upload(self, header: pb.UpdateHeader) -> Upload:
+        # The end of the round writes the next model, and the optimiser's moments of the same size.
+        reserve = (1 + len(initial_moments(self._job.plan.aggregation))) * self._job.layout.nbytes
+        return self._job.uploads.open(
+            header.job.attempt, header.round, header.site, header.digest, header.nbytes, reserve
+        )
+
+    async def _receive_chunks(
+        self, header: pb.UpdateHeader, upload: Upload, parts: AsyncIterator[pb.UpdatePart]
+    ) -> bool:
+        """Write chunks until the update is complete; return False when the stream ends before.
+
+        Raises:
+            RefusedError: a chunk cannot be taken, or the round has closed meanwhile.
+        """
+        job, wait_s = self._job, CHUNK_WAIT_S + upload.offset / RESUME_BYTES_PER_S
+        while upload.offset < header.nbytes:
+            try:
+                async with asyncio.timeout(wait_s):
+                    part = await anext(parts, None)
+            except TimeoutError:
+                return False
+            wait_s = CHUNK_WAIT_S
+            if part is None:
+                return False
+            check_round(header, job.state)
+            data = chunk_data(part.chunk)
+            if not data:
+                raise RefusedError(Reason.MALFORMED, "a part without bytes")
+            # A thread, because hashing and writing a chunk take milliseconds.
+            await asyncio.to_thread(upload.write, part.chunk.offset, data)
+            job.connections.of(header.site).bytes_up += len(data)
+            job.connections.seen(header.site, job.clock.now())
+        return True
+
+
+def _verify(upload: Upload, model: Layout, is_masked: bool) -> None:
+    """Make the update durable and check its contents; one that is refused for them is deleted."""
+    upload.finish()
+    try:
+        update = open_update(upload.path, model)
+        if not is_masked:
+            check_finite(update)
+    except RefusedError:
+        upload.discard()
+        raise
+    except OSError as error:
+        raise RefusedError(Reason.STORAGE_FULL, f"the update cannot be read back: {error.strerror}") from error
+
+
+def _arrived(header: pb.UpdateHeader, started: float, state: JobState, now: float) -> events.UpdateArrived | None:
+    # Meanwhile the same update may have arrived on another stream, or another update, or the round may have closed.
+    if is_acknowledged(header, state):
+        return None
+    check_round(header, state)
+    return events.UpdateArrived(
+        at=now,
+        site=header.site,
+        attempt=header.job.attempt,
+        round=header.round,
+        digest=header.digest,
+        nbytes=header.nbytes,
+        samples=header.samples,
+        masked_samples=header.masked_samples,
+        report=read_report(header.report),
+        release=read_release(header),
+        submit_seconds=now - started,
+    )
