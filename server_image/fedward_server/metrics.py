@@ -10,7 +10,7 @@ from datetime import datetime
 from functools import partial
 from importlib.metadata import version
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
@@ -20,12 +20,9 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_server import events
-from fedward_server.connections import Connection
+from fedward_server.connections import Connection, Connections
 from fedward_server.messages import site_state
 from fedward_server.state import JobState, Phase
-
-if TYPE_CHECKING:
-    from fedward_server.job import Job
 
 PREFIX = "fedward_aggregator_"
 SECONDS = (1, 3, 10, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 14_400, 28_800)
@@ -95,6 +92,13 @@ Sample = tuple[str, tuple[str, ...], float]
 """Name of a metric, label values and value."""
 
 
+class WatchedJob(Protocol):
+    """What a scrape reads of a running job."""
+
+    state: JobState
+    connections: Connections
+
+
 def _host_samples(volume: Path, spool_nbytes: Callable[[], int], expires: Callable[[], datetime]) -> Iterator[Sample]:
     """Read disk and certificate; what cannot be read is left out."""
     with contextlib.suppress(OSError):
@@ -106,7 +110,7 @@ def _host_samples(volume: Path, spool_nbytes: Callable[[], int], expires: Callab
     yield "certificate_not_after_timestamp_seconds", (), expires().timestamp()
 
 
-def _job_samples(job: Job) -> Iterator[Sample]:
+def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     # Safe without a lock on the thread of a scrape: the state is immutable and replaced as a whole.
     state = job.state
     plan = state.plan
@@ -238,7 +242,7 @@ class Metrics(Collector):
         self._sources: list[Callable[[], Iterable[Sample]]] = []
         self.registry.register(self)
 
-    def watch_job(self, job: Job) -> None:
+    def watch_job(self, job: WatchedJob) -> None:
         """Read the job and its sites at each scrape."""
         self._sources.append(partial(_job_samples, job))
 
