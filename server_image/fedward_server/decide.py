@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from fedward_protocol.plan import Rounds
 from fedward_protocol.reasons import Reason
@@ -124,49 +124,90 @@ def decide(state: JobState, away: Mapping[str, float], now: float) -> Decision:
     if state.latest is None:
         return Wait(ends_at)
 
-    verdict, event = _verdict(state, away, now)
-    match verdict:
-        case Wait(until):
-            return Wait(min((at for at in (until, ends_at) if at is not None), default=None))
-        case QuorumLost(left):
-            return Record(_quorum_lost(state, left, now))
-        case Proceed():
-            return Record(event)
+    decision = _decide_phase(state, away, now)
+    if isinstance(decision, Wait):
+        return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
+    return decision
 
 
-def _verdict(
-    state: JobState, away: Mapping[str, float], now: float
-) -> tuple[Proceed | QuorumLost | Wait, events.AnyEvent]:
-    """Return whether the phase is over, and the event that ends it."""
-    rounds, opened, masking = state.plan.rounds, state.opened_at, state.masking
-    delivery = _delivery(state, {}, away)
+def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+    rounds = state.plan.rounds
+    masking = state.masking
     if state.phase is Phase.WAITING:
-        return start_training(delivery, rounds, opened, now), events.TrainingStarted(at=now)
-    left = delivery.expected - delivery.away.keys()
-    # Gateways that have begun to unmask a sum refuse another one, so from then on the job waits for their answers.
-    if masking is not None and masking.step != Step.UNMASK and len(left) < rounds.quorum:
-        lost_at = max((delivery.away[site] for site in delivery.expected - left), default=masking.opened_at)
-        others = replace(delivery, expected=frozenset(state.expected_sites))
-        patience = rounds.model_copy(update={"deadline_s": rounds.grace_s})
-        message = f"{len(left)} of the sites that masked round {state.round} are left"
-        failure = events.JobFailed(at=now, reason=Reason.MASKS_LOST, message=message)
-        return start_training(others, patience, lost_at, now), failure
+        verdict = start_training(_delivery(state, {}, away), rounds, state.opened_at, now)
+        return _act_on(verdict, events.TrainingStarted(at=now), state)
+    if (without_masks := _decide_lost_masks(state, away, now)) is not None:
+        return without_masks
     if masking is not None and masking.step != Step.MASK:
         posted = {site: post.at for site, post in masking.posts.get(masking.step, {}).items()}
         verdict = close_round(_delivery(state, posted, away), rounds, masking.opened_at, now)
-        return verdict, events.MaskingStepClosed(at=now, step=masking.step)
-    is_training = state.phase is Phase.TRAINING
-    delivered = state.arrivals if is_training else state.evaluations
-    delivery = _delivery(state, {site: each.at for site, each in delivered.items()}, away)
-    missing = tuple(site for site in state.expected_sites if site not in delivered)
-    if not is_training:
-        # Without training the evaluations are the result, and need the quorum that updates need.
-        end = end_evaluation if rounds.count else close_round
-        return end(delivery, rounds, opened, now), events.JobCompleted(at=now, missing=missing)
-    verdict = close_round(delivery, rounds, opened, now)
-    counted = {site: state.arrivals[site].digest for site in state.plan.sites if site in state.arrivals}
-    why = verdict.why if isinstance(verdict, Proceed) else ""
-    return verdict, events.RoundClosed(at=now, round=state.round, counted=counted, missing=missing, why=why)
+        return _act_on(verdict, events.MaskingStepClosed(at=now, step=masking.step), state)
+    if state.phase is Phase.TRAINING:
+        return _decide_round(state, away, now)
+    return _decide_evaluation(state, away, now)
+
+
+def _decide_lost_masks(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait | None:
+    """Decide for a round of which too few masking sites are connected; None for any other round.
+
+    Only another attempt has new masks, so this one fails as soon as enough of the job's sites are there to start it.
+    """
+    rounds = state.plan.rounds
+    masking = state.masking
+    # Gateways that have begun to unmask a sum refuse another one, so from then on the job waits for their answers.
+    if masking is None or masking.step == Step.UNMASK:
+        return None
+    delivery = _delivery(state, {}, away)
+    still_masking = delivery.expected - delivery.away.keys()
+    if len(still_masking) >= rounds.quorum:
+        return None
+
+    candidates = set(state.expected_sites) - delivery.failed
+    if len(candidates) < rounds.quorum:
+        return Record(_quorum_lost(state, len(candidates), now))
+    connected = candidates - delivery.away.keys()
+    lost_at = max((delivery.away[site] for site in delivery.expected - still_masking), default=masking.opened_at)
+    grace_ends_at = lost_at + rounds.grace_s
+    if connected != candidates and now < grace_ends_at:
+        return Wait(grace_ends_at)
+    if len(connected) < rounds.quorum:
+        return Wait(None)
+    message = f"{len(still_masking)} of the sites that masked round {state.round} are left"
+    return Record(events.JobFailed(at=now, reason=Reason.MASKS_LOST, message=message))
+
+
+def _decide_round(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+    arrived = {site: update.at for site, update in state.arrivals.items()}
+    verdict = close_round(_delivery(state, arrived, away), state.plan.rounds, state.opened_at, now)
+    closed = events.RoundClosed(
+        at=now,
+        round=state.round,
+        counted={site: state.arrivals[site].digest for site in state.plan.sites if site in arrived},
+        missing=tuple(site for site in state.expected_sites if site not in arrived),
+        why=verdict.why if isinstance(verdict, Proceed) else "",
+    )
+    return _act_on(verdict, closed, state)
+
+
+def _decide_evaluation(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+    rounds = state.plan.rounds
+    arrived = {site: evaluation.at for site, evaluation in state.evaluations.items()}
+    # Without training the evaluations are the result, and need the quorum that updates need.
+    rule = end_evaluation if rounds.count else close_round
+    verdict = rule(_delivery(state, arrived, away), rounds, state.opened_at, now)
+    missing = tuple(site for site in state.expected_sites if site not in arrived)
+    return _act_on(verdict, events.JobCompleted(at=now, missing=missing), state)
+
+
+def _act_on(verdict: Proceed | QuorumLost | Wait, ending: events.AnyEvent, state: JobState) -> Record | Wait:
+    """Turn a rule's verdict into a decision; `ending` is the event that ends the phase."""
+    match verdict:
+        case Proceed():
+            return Record(ending)
+        case QuorumLost(left):
+            return Record(_quorum_lost(state, left, ending.at))
+        case Wait():
+            return verdict
 
 
 def _delivery(state: JobState, arrived: Mapping[str, float], away: Mapping[str, float]) -> Delivery:
