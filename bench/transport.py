@@ -25,10 +25,10 @@ import yaml
 from bench import Row
 from fedward_cli.job_file import load_job
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
-from fedward_cli.local.folder import Folder, begin
-from fedward_cli.local.observe import observe
 from fedward_cli.local.processes import Addresses, Commands, Ports
 from fedward_cli.new_job import site_documents
+from fedward_cli.runs.folder import Folder, begin
+from fedward_cli.runs.observe import observe
 from fedward_node.trainer.session import GatewayClient, Session
 from fedward_protocol import rpc
 from fedward_protocol.files import digest_file

@@ -1,1 +1,4 @@
-"""One module for each group of commands."""
+"""One module for each group of commands.
+
+A command imports what it needs when it runs, so that `fedward --help` is fast.
+"""

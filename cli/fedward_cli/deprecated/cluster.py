@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
+from fedward_cli.commands.admin import HubNamespace, Yes, confirm
 from fedward_cli.deprecated.output import Format, Output, show, show_next
 from fedward_cli.errors import FAILED
-from fedward_cli.hub_commands import HubNamespace, Yes, confirm
 
 # Everything else is imported where it is used, so that `fedward --help` is fast.
 

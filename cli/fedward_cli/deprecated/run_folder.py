@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from fedward_cli.errors import InputError, printable
-from fedward_cli.local.folder import Folder, is_in_use
 from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.report.data import curves, mean_curve
 from fedward_cli.results import RESULT, read_result, read_rounds, shown_metric
+from fedward_cli.runs.folder import Folder, is_in_use
 
 _POLL_S = 1.0
 _SECONDS = {"s": 1, "m": 60, "h": 3600}

@@ -21,7 +21,7 @@ from typing import IO, cast
 from fedward import forkserver
 from fedward_cli.installation import require
 from fedward_cli.local import machine, reaper
-from fedward_cli.local.folder import Attempt, Folder
+from fedward_cli.runs.folder import Attempt, Folder
 from fedward_operator.api.job import ModelSource
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.plan import Plan

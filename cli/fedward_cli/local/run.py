@@ -20,11 +20,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local import extras
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
-from fedward_cli.local.folder import Attempt, Folder, begin, locked
-from fedward_cli.local.label_values import write_label_values
 from fedward_cli.local.machine import disk_shortage
-from fedward_cli.local.observe import History, observe
-from fedward_cli.local.outcome import Ending, deliver, result_of
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.site_data import survey_sites
 from fedward_cli.local.tracker import check_installed, tracked
@@ -40,6 +36,10 @@ from fedward_cli.results import (
     read_result,
     write_record,
 )
+from fedward_cli.runs.folder import Attempt, Folder, begin, locked
+from fedward_cli.runs.label_values import write_label_values
+from fedward_cli.runs.observe import History, observe
+from fedward_cli.runs.outcome import Ending, deliver, result_of
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.view import View
 from fedward_protocol import logs

@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.local.label_values import read_label_values
 from fedward_cli.prediction.earlier_bundles import with_label_names
 from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.results import LABELS, Record, parse
+from fedward_cli.runs.label_values import read_label_values
 from fedward_imaging.datasets.layouts import find_cases, region_names
 from fedward_imaging.prediction.label_values import values_in
 from fedward_protocol.plan import Data, LabelValue

@@ -10,9 +10,9 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from fedward_cli.errors import InputError
-from fedward_cli.local.folder import Folder
 from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
 from fedward_cli.results import parse
+from fedward_cli.runs.folder import Folder
 from fedward_imaging.prediction.description import DESCRIPTION, Description
 from fedward_protocol.plan import Plan
 

@@ -13,8 +13,8 @@ from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
 from fedward_cli.installation import install_command
-from fedward_cli.local.folder import Folder, is_in_use
 from fedward_cli.results import parse
+from fedward_cli.runs.folder import Folder, is_in_use
 from fedward_operator.api.job import MlflowTracking, Tracking
 from fedward_protocol.backoff import Backoff
 

@@ -5,7 +5,7 @@ import runpy
 
 import pytest
 
-from fedward_cli.local.monai_bundle import bundle_files
+from fedward_cli.runs.monai_bundle import bundle_files
 from fedward_protocol.plan import Bundle, Model, Network
 
 ARGS = {"channels": [4, 8], "strides": [2], "num_res_units": 1, "norm": "instance"}

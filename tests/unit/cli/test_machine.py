@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from fedward_cli.local.folder import Folder, begin
 from fedward_cli.local.machine import Gpu, cores, disk_shortage, share_gpus
 from fedward_cli.local.processes import Addresses, Commands
 from fedward_cli.progress import Progress, SiteProgress
+from fedward_cli.runs.folder import Folder, begin
 from fedward_cli.view import Lines
 
 

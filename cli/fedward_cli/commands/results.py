@@ -1,0 +1,87 @@
+"""The commands that read a run: `watch`, `report`, `track`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedward_cli.commands.terminal import progress_view, warn
+from fedward_cli.deprecated.output import Format, Output, show
+from fedward_cli.errors import FAILED
+from fedward_cli.options import Job, Namespace, is_folder
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command()(watch)
+    app.command()(report)
+    app.command()(track)
+
+
+def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
+    """Show a job's progress until it ends. Exits with 1 if it failed."""
+    from fedward_cli.cluster.watch import follow_job
+    from fedward_cli.deprecated.documents import Documents
+    from fedward_cli.deprecated.run_folder import follow_run
+
+    view = progress_view() if output is Format.TEXT else Documents(output)
+    is_local = ("/" in job or Path(job, "run", "lock").exists()) and is_folder(job, namespace)
+    try:
+        for progress in follow_run(Path(job)) if is_local else follow_job(job, namespace, view.say):
+            view.show(progress)
+            if progress.outcome:
+                raise typer.Exit(0 if progress.outcome == "Completed" else FAILED)
+    finally:
+        view.close()
+
+
+def report(
+    job: Job,
+    out: Annotated[Path | None, typer.Option(help="Folder for what is fetched. Default: runs/JOB.")] = None,
+    namespace: Namespace = None,
+    output: Output = Format.TEXT,
+) -> None:
+    """Write the report of a job that has ended; of a FederatedJob, fetch model, bundle and metrics first."""
+    is_local = is_folder(job, namespace or out)
+    if is_local:
+        from fedward_cli.report import write_report
+
+        folder = Path(job)
+        written = write_report(folder)
+    else:
+        from fedward_cli.cluster.fetch import fetch
+
+        folder = out or Path("runs") / job
+        written = fetch(job, namespace, folder)
+    weights = folder / "model.safetensors"
+    model = str(weights) if weights.exists() else None
+    if output is Format.TEXT:
+        typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
+    else:
+        show(output, {"folder": str(folder), "model": model, "report": str(written)})
+
+
+def track(
+    folder: Annotated[Path, typer.Argument(help="The --out folder of a run, or of `fedward report`.")],
+    uri: Annotated[str | None, typer.Option(metavar="URL", help="The MLflow server. Default: the job's.")] = None,
+    experiment: Annotated[
+        str | None, typer.Option(help="The experiment. Default: the job's, or NAMESPACE/JOB.")
+    ] = None,
+    output: Output = Format.TEXT,
+) -> None:
+    """Log a run to MLflow, while it runs or afterwards. Nothing is logged twice."""
+    from fedward_cli.tracking.track import track
+
+    document: dict[str, object] = {"folder": str(folder)}
+
+    def record(address: str | None, rounds: int) -> None:
+        document.update(address=address, rounds=rounds)
+
+    is_complete = track(folder, uri, experiment, typer.echo if output is Format.TEXT else warn, on_end=record)
+    if output is not Format.TEXT:
+        show(output, document | {"complete": is_complete})
+    if not is_complete:
+        typer.echo("error: some data is not logged; run the same command again", err=True)
+        raise typer.Exit(FAILED)

@@ -1,0 +1,137 @@
+"""The commands `fedward run` and `fedward plan`."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from fedward_cli.commands.terminal import progress_view, warn
+from fedward_cli.deprecated import local as deprecated
+from fedward_cli.deprecated.output import Format, Output, show
+from fedward_cli.errors import FAILED, INTERRUPTED, InputError, printable
+from fedward_cli.options import Arguments, Effort, Overrides, Rounds, Sites, Source
+
+if TYPE_CHECKING:
+    from fedward_cli.job_file import JobFile
+    from fedward_cli.results import Result
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    app.command()(run)
+    app.command()(plan)
+
+
+def run(
+    source: Source = None,
+    arguments: Arguments = None,
+    sites: Sites = None,
+    rounds: Rounds = None,
+    out: Annotated[Path | None, typer.Option(help="Folder for the results. Default: runs/JOB.")] = None,
+    overrides: Overrides = None,
+    save: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the job file for a cluster, and run nothing.")
+    ] = None,
+    baselines: Annotated[
+        bool, typer.Option("--baselines", help="Also train on each site alone, and on all data pooled.")
+    ] = False,
+    effort: Effort = None,
+    metrics: deprecated.Metrics = None,
+    output: Output = Format.TEXT,
+) -> None:
+    """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
+
+    fedward run --site north=data/north --site south=data/south
+
+    fedward run train.py --site north=data/north --site south=data/south --rounds 5
+
+    Ctrl-C stops it; run the same command again to resume.
+    """
+    from fedward_cli.new_job import SOURCELESS_NAME
+
+    resumed = None if save else out or Path("runs", SOURCELESS_NAME)
+    job = _load(source, arguments, sites, rounds, overrides, effort, resumed)
+    if save:
+        from fedward_cli.automatic import configure_job
+        from fedward_cli.saving import save_job
+
+        typer.echo(save_job(configure_job(job, warn), save))
+        return
+    from fedward_cli.deprecated.metrics_page import MetricsPage
+    from fedward_cli.local.run import run_local
+    from fedward_cli.plan import notes
+
+    for note in notes(job):
+        warn(f"note: {note}")
+    folder = out or Path("runs") / job.job.metadata.name
+    view = progress_view(stderr=output is not Format.TEXT)
+    page = MetricsPage()
+    with ExitStack() as stack:
+        if metrics is not None:
+            view.say(f"metrics: {stack.enter_context(page.served(metrics))}")
+        result = run_local(job, folder, view=view, baselines=baselines, report=True, on_metrics=page.follow)
+    raise typer.Exit(_summarise(result, folder, output))
+
+
+def plan(
+    source: Source = None,
+    arguments: Arguments = None,
+    sites: Sites = None,
+    rounds: Rounds = None,
+    overrides: Overrides = None,
+    effort: Effort = None,
+    output: Output = Format.TEXT,
+) -> None:
+    """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
+    from fedward_cli.automatic import configure_job
+    from fedward_cli.deprecated.documents import of_plan
+    from fedward_cli.plan import caveats, plan_document
+
+    job = configure_job(_load(source, arguments, sites, rounds, overrides, effort), warn)
+    if output is not Format.TEXT:
+        show(output, of_plan(job))
+        return
+    typer.echo(plan_document(job), nl=False)
+    for line in caveats(job):
+        warn(line)
+
+
+def _load(
+    source: Path | None,
+    arguments: list[str] | None,
+    sites: list[str] | None,
+    rounds: int | None,
+    overrides: list[str] | None,
+    effort: str | None,
+    resumed: Path | None = None,
+) -> JobFile:
+    from fedward_cli.automatic import sourceless_spec
+    from fedward_cli.job_file import load_job
+    from fedward_cli.new_job import parse_sites
+
+    changes = [*([] if rounds is None else [f"rounds.count={rounds}"]), *(overrides or ())]
+    folders = parse_sites(sites or ())
+    spec = None if source else sourceless_spec(resumed)
+    job = load_job(source, changes, folders, arguments or (), spec=spec)
+    if effort is None:
+        return job
+    if job.job.spec.model.auto is None:
+        raise InputError("--effort: applies to a new run without a source, or to a job with model.auto; leave it out")
+    return load_job(source, [*changes, f"model.auto.effort={effort}"], folders, spec=spec)
+
+
+def _summarise(result: Result, folder: Path, output: Format) -> int:
+    """Print how a run ended, and return the exit code."""
+    from fedward_cli import summary
+
+    for line in summary.problems(result, folder):
+        warn(line)
+    if output is Format.TEXT:
+        for line in summary.achievements(result, folder):
+            typer.echo(printable(line))
+    else:
+        show(output, {"folder": str(folder), **result.model_dump(mode="json", by_alias=True)})
+    return {"Stopped": INTERRUPTED, "Failed": FAILED}.get(result.state, 0)

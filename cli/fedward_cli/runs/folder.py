@@ -1,0 +1,220 @@
+"""The --out folder of a run: its paths, its lock, and which attempt of which plan it is for."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from pydantic import ValidationError
+
+from fedward_cli.errors import InputError, damaged
+from fedward_cli.results import CONFIGURATION, AttemptNumber, Record, parse, write_record
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan, explain_unreadable
+
+if TYPE_CHECKING:  # the tracker at a hub reads no documents
+    from fedward_cli.job_file import JobFile
+
+
+class Folder:
+    """Paths below --out. Results are on top; `run/` contains keys and state, readable by the owner only."""
+
+    def __init__(self, out: Path) -> None:
+        self.out = out.resolve()
+        self.run = self.out / "run"
+        self.plan = self.run / "plan.json"
+        self.attempt = self.run / "attempt.json"
+        self.operator_key = self.run / "operator.pub"
+        self.aggregator = self.run / "aggregator"
+        self.initial = self.aggregator / "initial.safetensors"
+        self.weights = self.run / "weights.safetensors"
+        self.model = self.out / "model.safetensors"
+        self.bundle = self.out / "bundle"
+
+    def make(self) -> None:
+        """Create the folders that the first processes write into."""
+        self.run.mkdir(parents=True, exist_ok=True)
+        self.run.chmod(0o700)
+        for folder in (self.aggregator, self.run / "ended", self.run / "orders", self.out / "logs", self.out / "audit"):
+            folder.mkdir(exist_ok=True)
+
+    def read_plan(self) -> Plan:
+        """Read the plan.
+
+        Raises:
+            FileNotFoundError: there is none.
+            InputError: it is damaged.
+        """
+        try:
+            return Plan.parse(self.plan.read_bytes())
+        except ValidationError as error:
+            if error.errors()[0]["type"] in ("extra_forbidden", "literal_error", "union_tag_invalid", "value_error"):
+                raise InputError(f"{self.plan}: {explain_unreadable(error)}") from error
+            raise damaged(str(self.plan), error) from error
+
+    def log(self, process: str) -> Path:
+        """Return the file with a process's output."""
+        return self.out / "logs" / f"{process}.log"
+
+    def tail(self, process: str, nlines: int = 12) -> str:
+        """Return the last lines of a process's log."""
+        try:
+            with self.log(process).open("rb") as file:
+                file.seek(max(0, file.seek(0, os.SEEK_END) - 8192))
+                lines = file.read().decode("utf-8", "replace").splitlines()[-nlines:]
+        except OSError:
+            return ""
+        return "\n".join(f"    {line[:400]}" for line in lines)
+
+    def termination_log(self, process: str) -> Path:
+        """Return the file in which a process writes why it ends."""
+        return self.run / "ended" / process
+
+    def refusal(self, process: str) -> tuple[str, str] | None:
+        """Return reason and sentence from a process's termination log, if it wrote any."""
+        try:
+            reason, _, detail = self.termination_log(process).read_text(encoding="utf-8").partition(": ")
+        except OSError:
+            return None
+        return (reason, detail) if detail else None
+
+    def tls(self, process: str) -> Path:
+        """Return the folder of a process's certificate, key and CA."""
+        return self.run / "tls" / process
+
+    def job_token(self, site: str) -> Path:
+        """Return the file of a site's job token."""
+        return self.run / "orders" / f"{site}.json"
+
+    def gateway(self, site: str) -> Path:
+        """Return the folder of a gateway's state."""
+        return self.run / "gateways" / site
+
+    def trainer(self, site: str) -> Path:
+        """Return the folder of a trainer's state."""
+        return self.run / "trainers" / site
+
+    def audit(self, site: str) -> Path:
+        """Return the folder of a site's audit log."""
+        return self.out / "audit" / site
+
+
+@contextmanager
+def locked(folder: Folder) -> Iterator[None]:
+    """Hold the folder for this process; the lock ends with the process.
+
+    Raises:
+        InputError: another run holds it.
+    """
+    folder.make()
+    handle = os.open(folder.run / "lock", os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        try:
+            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise InputError(f"{folder.out}: another `fedward run` is using it") from error
+        yield
+    finally:
+        os.close(handle)
+
+
+def is_in_use(folder: Folder) -> bool:
+    """Return whether a run holds the folder at this moment."""
+    try:
+        handle = os.open(folder.run / "lock", os.O_RDONLY)
+    except OSError:
+        return False
+    try:
+        fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    finally:
+        os.close(handle)
+    return False
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """A plan, and how often it has been started in its folder."""
+
+    plan: Plan
+    number: int
+
+
+class _AttemptRecord(Record):
+    """`attempt.json`."""
+
+    attempt: AttemptNumber
+    data: dict[str, str] | None = None
+    """The folder of each site's data."""
+
+
+def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
+    """Write the plan and the number of this attempt, before any process starts.
+
+    Args:
+        folder: a new folder, or one with the same plan.
+        job: the job.
+        again: whether to count a new attempt.
+
+    Raises:
+        InputError: the folder contains a run of another plan, or is damaged.
+    """
+    last = None
+    if folder.plan.exists():
+        before = folder.read_plan()
+        if folder.attempt.exists():
+            last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
+        plan = job.plan(before.job.uid)
+        if plan != before:
+            old = plan_fields(before.model_copy(update={"job": before.job}))  # with the defaults of newer fields
+            new = plan_fields(plan)
+            changed = sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
+            raise InputError(
+                f"{folder.out}: contains a run of another plan; choose another --out, or restore the job:",
+                *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),
+            )
+        plan = before  # with the stored bytes, whose digest the journal contains
+    else:
+        plan = job.plan(str(uuid.uuid4()))
+        if job.weights is not None:
+            folder.weights.unlink(missing_ok=True)
+            folder.weights.symlink_to(job.weights)
+        # Before the plan: a plan without it counts as that of a job that was not automatic.
+        (folder.out / CONFIGURATION).unlink(missing_ok=True)
+        if job.configuration:
+            write_record(folder.out / CONFIGURATION, job.configuration)
+        write_file(folder.plan, plan.canonical())
+    data = {site: str(job.data_folder(site)) for site in plan.sites}
+    if last is not None and last.data not in (None, data):
+        changes = (f"  {site}: was {path}, is {data[site]}" for site, path in (last.data or {}).items())
+        raise InputError(f"{folder.out}: contains a run on other data; choose another --out:", *changes)
+    attempt = Attempt(plan, (last.attempt if last else 0) + again)
+    write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data).model_dump_json())
+    return attempt
+
+
+def _difference(name: str, old: object, new: object) -> str:
+    return f"  {name}: changed" if ".files." in name else f"  {name}: was {old!s:.60}, is {new!s:.60}"
+
+
+def plan_fields(plan: Plan) -> dict[str, Any]:
+    """Return the plan's values by dotted name, such as `training.optimizer.lr`."""
+    found: dict[str, Any] = {}
+
+    def add(name: str, value: Any) -> None:
+        if isinstance(value, dict) and value:
+            for key, inner in value.items():
+                add(f"{name}.{key}" if name else key, inner)
+        else:
+            found[name] = value
+
+    add("", json.loads(plan.canonical()))
+    return found

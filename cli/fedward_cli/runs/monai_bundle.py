@@ -1,0 +1,212 @@
+"""The files of a MONAI bundle that loads a trained model: metadata, an inference configuration and a loader."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from importlib.metadata import PackageNotFoundError, version
+from typing import Any
+
+from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.prediction.description import DESCRIPTION, describe
+from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
+from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
+from fedward_protocol.bundle import path_in_bundle
+from fedward_protocol.plan import LabelValue, Network, Plan
+
+_AS_ONE_SLICE = (
+    "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
+    "{'filename_or_obj': x.meta['filename_or_obj']})"
+)
+_SLICE_AXIS_LAST = (
+    "$lambda x: monai.transforms.Orientation(('ASR', 'RSA', 'RAS')[x.shape[1:].index(1)], labels=None)(x)"
+)
+"""For a sagittal, coronal or axial slice on RAS axes."""
+_TO_RAS: dict[str, Any] = {"_target_": "Orientationd", "keys": "image", "axcodes": "RAS", "labels": None}
+_ORIENT_2D = (
+    {"_target_": "Lambdad", "keys": "image", "func": _AS_ONE_SLICE},
+    {"_target_": "CopyItemsd", "keys": "image", "names": "scan"},
+    _TO_RAS,
+    {"_target_": "Lambdad", "keys": "image", "func": _SLICE_AXIS_LAST},
+)
+
+_LOADER = '''"""Loads the trained network; needs MONAI and safetensors.
+
+As a program, `python load.py`, it prints what was loaded. From Python: `from load import load_network`.
+"""
+
+from pathlib import Path
+
+from monai.bundle import ConfigParser
+from safetensors.torch import load_file
+
+FOLDER = Path(__file__).parent
+
+
+def load_network():
+    """Build the network and give it the trained weights, ready to predict."""
+    config = ConfigParser()
+    config.read_config(FOLDER / "configs" / "{config}")
+    config["bundle_root"] = str(FOLDER)
+    network = config.get_parsed_content("network_def")
+    network.load_state_dict(network.state_dict() | load_file(FOLDER / "models" / "model.safetensors"))
+    return network.eval()
+
+
+if __name__ == "__main__":
+    print(load_network())
+'''
+
+
+def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -> dict[str, str]:
+    """Return the bundle's files by path; the weights go to models/model.safetensors.
+
+    A job that brought its own bundle gets that one back, with a loader beside it.
+
+    Args:
+        plan: the job.
+        label_values: those of the data set, for a plan without `data.labelValues`.
+    """
+    if plan.model.bundle is not None:
+        files = plan.model.bundle.files
+        train = next((name for name in files if name.startswith("train.")), "train.json")
+        return {str(path_in_bundle(name)): text for name, text in files.items()} | {"load.py": _loader(train)}
+    network = plan.model.network or Network()
+    values = plan.data.label_values or label_values
+    return {
+        DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
+        "configs/metadata.json": _json(_metadata(plan, network)),
+        "configs/inference.json": _json(_inference(plan, network, values)),
+        "load.py": _loader("inference.json"),
+    }
+
+
+def _loader(config: str) -> str:
+    return _LOADER.replace("{config}", config)
+
+
+def _metadata(plan: Plan, network: Network) -> dict[str, Any]:
+    channels = plan.data.modalities
+    outputs = output_names(plan)
+    return {
+        "version": "1.0.0",
+        "changelog": {"1.0.0": f"trained by {plan.job.name}, {plan.rounds.count} rounds at {len(plan.sites)} sites"},
+        "monai_version": _monai_version(),
+        "task": f"segmentation of {', '.join(region_names(plan.data))}",
+        "description": f"{network.name} trained with federated learning; no scan left its hospital",
+        "fedward": DESCRIPTION,
+        "data_type": "nifti",
+        "network_data_format": {
+            "inputs": {
+                "image": {
+                    "type": "image",
+                    "format": "magnitude",
+                    "modality": ", ".join(channels),
+                    "num_channels": len(channels),
+                    "spatial_shape": list(plan.training.patch),
+                    "dtype": "float32",
+                    "is_patch_data": True,
+                    "channel_def": {str(index): name for index, name in enumerate(channels)},
+                }
+            },
+            "outputs": {
+                "pred": {
+                    "type": "image",
+                    "format": "segmentation",
+                    "num_channels": len(outputs),
+                    "spatial_shape": list(plan.training.patch),
+                    "dtype": "float32",
+                    "is_patch_data": True,
+                    "channel_def": {str(index): name for index, name in enumerate(outputs)},
+                }
+            },
+        },
+    }
+
+
+def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
+    """Describe prediction as the trainer does it, and the way back to the scan's own grid.
+
+    `cases` are images with all channels, or lists of one file for each channel.
+    """
+    crop, *scaling = ({"_target_": name, **options} for name, options in preprocessing(plan))
+    is_2d = len(plan.training.patch) == 2
+    cropping = [crop] if is_2d else [_TO_RAS, crop]
+    inferer = {"_target_": "SliceInferer", "spatial_dim": 2} if is_2d else {"_target_": "SlidingWindowInferer"}
+    return {
+        "bundle_root": ".",
+        "output_dir": "$@bundle_root + '/eval'",
+        "cases": [],
+        "device": "$torch.device('cuda' if torch.cuda.is_available() else 'cpu')",
+        "imports": ["$import torch", "$from safetensors.torch import load_file"],
+        "network_def": {"_target_": f"monai.networks.nets.{network.name}", **network_arguments(plan)},
+        "network": "$@network_def.to(@device)",
+        "trained": "$load_file(@bundle_root + '/models/model.safetensors')",
+        "weights": "$@network.load_state_dict(@network.state_dict() | @trained)",
+        "cropping": {"_target_": "Compose", "transforms": [step | {"keys": ["image", "cropped"]} for step in cropping]},
+        "preprocessing": {
+            "_target_": "Compose",
+            "transforms": [
+                {"_target_": "LoadImaged", "keys": "image", "ensure_channel_first": True},
+                *(_ORIENT_2D if is_2d else ()),
+                # The copy keeps the grid before resampling, and the record of how to undo the cropping.
+                {"_target_": "CopyItemsd", "keys": "image", "names": "cropped"},
+                "@cropping",
+                *scaling,
+            ],
+        },
+        "dataset": {
+            "_target_": "Dataset",
+            "data": "$[{'image': each} for each in @cases]",
+            "transform": "@preprocessing",
+        },
+        "dataloader": {"_target_": "DataLoader", "dataset": "@dataset", "batch_size": 1},
+        "inferer": {
+            **inferer,
+            "roi_size": list(plan.training.patch),
+            "sw_batch_size": 1,
+            "overlap": OVERLAP,
+            "mode": "gaussian",
+        },
+        "postprocessing": {"_target_": "Compose", "transforms": _postprocessing(plan, label_values)},
+        "evaluator": {
+            "_target_": "SupervisedEvaluator",
+            "device": "@device",
+            "val_data_loader": "@dataloader",
+            "network": "@network",
+            "inferer": "@inferer",
+            "postprocessing": "@postprocessing",
+        },
+        "run": ["$@weights", "$@evaluator.run()"],
+    }
+
+
+def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> list[dict[str, Any]]:
+    """Write a label map for softmax, and for sigmoid a mask for each region, because those may overlap."""
+    steps: list[dict[str, Any]] = [
+        {"_target_": "Activationsd", "softmax" if is_softmax(plan) else "sigmoid": True},
+        {"_target_": "ResampleToMatchd", "key_dst": "cropped", "mode": "bilinear", "padding_mode": "border"},
+        {"_target_": "AsDiscreted", **({"argmax": True} if is_softmax(plan) else {"threshold": 0.5})},
+    ]
+    if is_softmax(plan) and label_values:
+        values = {each.region: each.value for each in label_values}
+        targets = [0, *(values.get(region, 0) for region in region_names(plan.data))]
+        steps.append({"_target_": "MapLabelValued", "orig_labels": list(range(len(targets))), "target_labels": targets})
+    # Not all of the preprocessing: MONAI 1.6.2 would also invert the normalisation, on the prediction.
+    steps.append({"_target_": "Invertd", "orig_keys": "cropped", "transform": "@cropping"})
+    saving = {"_target_": "SaveImaged", "output_dir": "@output_dir", "resample": False}
+    if len(plan.training.patch) == 2:
+        saving["squeeze_end_dims"] = False  # MONAI 1.6.1 fails to write a squeezed slice
+        steps.append({"_target_": "ResampleToMatchd", "key_dst": "scan", "mode": "nearest"})
+    return [step | {"keys": "pred"} for step in (*steps, saving)]
+
+
+def _monai_version() -> str:
+    try:
+        return version("monai")
+    except PackageNotFoundError:
+        return "1.6.0"
+
+
+def _json(document: dict[str, Any]) -> str:
+    return json.dumps(document, indent=2) + "\n"

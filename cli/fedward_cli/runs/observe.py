@@ -1,0 +1,226 @@
+"""Observe a job at its aggregator, and record its rounds in `metrics.jsonl` and `rounds.jsonl`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import grpc
+
+from fedward_cli.results import (
+    LARGEST,
+    LONGEST_S,
+    METRICS,
+    ROUNDS,
+    ClosedRound,
+    Mean,
+    Release,
+    RoundRecord,
+    Seconds,
+    read_closed,
+    read_rounds,
+)
+from fedward_protocol import rpc
+from fedward_protocol.backoff import Backoff
+from fedward_protocol.pki import Credentials, aggregator_name
+from fedward_protocol.plan import Plan
+from fedward_protocol.wire import federation_pb2 as pb
+from fedward_protocol.wire.federation_pb2_grpc import FederationStub
+
+if TYPE_CHECKING:  # the class exists for type checkers only
+    from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
+
+_BACKOFF = Backoff(first=0.2, cap=5.0)
+CONNECT_TIMEOUT_S = 30.0
+_log = logging.getLogger(__name__)
+
+
+async def observe(
+    address: str,
+    credentials: Credentials,
+    plan: Plan,
+    attempt: int,
+    take: Callable[[pb.Observation], None],
+    on_failure: Callable[[str], None] = _log.debug,
+) -> None:
+    """Pass each observation to `take` until the job has ended; reconnects for ever.
+
+    The aggregator repeats the history after a reconnect, so `take` must accept repeated observations.
+
+    Args:
+        address: the aggregator, host:port.
+        credentials: the hub's.
+        plan: the plan of the job.
+        attempt: the attempt to observe.
+        take: receives the observations.
+        on_failure: called with the reason when a connection fails.
+    """
+    # The aggregator takes about a second to start, and local retries are cheap.
+    backoff = {"grpc.initial_reconnect_backoff_ms": 100, "grpc.max_reconnect_backoff_ms": 500}
+    options = (
+        *(option for option in rpc.CHANNEL_OPTIONS if option[0] not in backoff),
+        *backoff.items(),
+        ("grpc.ssl_target_name_override", aggregator_name(plan.job.name, plan.job.namespace, plan.federation)),
+        ("grpc.enable_http_proxy", 0),
+    )
+    request = pb.ObserveRequest(job=pb.JobRef(uid=plan.job.uid, attempt=attempt))
+    failures = 0
+    while True:
+        async with grpc.aio.secure_channel(address, rpc.channel_credentials(credentials), options) as channel:
+            stub: FederationAsyncStub = FederationStub(channel)
+            try:
+                await asyncio.wait_for(channel.channel_ready(), CONNECT_TIMEOUT_S)
+                failures = 0
+                if await _read(stub.Observe(request), take):
+                    return
+                on_failure("the aggregator ended the call")
+            except TimeoutError:
+                on_failure("no answer, or one side does not trust the other's certificate")
+            except grpc.aio.AioRpcError as error:
+                on_failure(f"{error.code().name}: {error.details()}")
+        failures += 1
+        await asyncio.sleep(_BACKOFF.after(failures))
+
+
+async def _read(
+    call: grpc.aio.UnaryStreamCall[pb.ObserveRequest, pb.Observation], take: Callable[[pb.Observation], None]
+) -> bool:
+    """Read a stream to its end; return whether the job has ended."""
+    is_over = False
+    try:
+        while True:
+            # The rest of the history follows the last status at once, or not at all.
+            observation = await asyncio.wait_for(call.read(), 0.1 if is_over else None)
+            if not isinstance(observation, pb.Observation):
+                return is_over
+            take(observation)
+            is_over = is_over or observation.status.state in rpc.FINAL_STATES
+    except TimeoutError:
+        return is_over
+    finally:
+        call.cancel()
+
+
+class History:
+    """Writes each round and each site's part in it once, whatever the order and number of observations.
+
+    Attributes:
+        records: all parts, as in `metrics.jsonl`.
+        closed: the closed rounds by number.
+        status: the latest status.
+    """
+
+    def __init__(self, out: Path) -> None:
+        self._metrics, self._rounds = out / METRICS, out / ROUNDS
+        self.records = list(read_rounds(out))
+        self._written = {(each.round, each.site, each.evaluated_round) for each in self.records}
+        rounds = read_closed(out)
+        self._rounds_written = {each.round for each in rounds}
+        # Removes a last line that a crash cut off.
+        self._metrics.write_text("".join(map(_line, self.records)), encoding="utf-8")
+        self._rounds.write_text("".join(map(_line, rounds)), encoding="utf-8")
+        self._pending: dict[tuple[int, str, int], pb.SiteRound] = {}
+        self.closed: dict[int, pb.RoundClosed] = {}
+        self.status = pb.JobStatus()
+
+    def take(self, observation: pb.Observation) -> ClosedRound | None:
+        """Record an observation; return the round if this closed it and it is not in the files yet."""
+        match observation.WhichOneof("body"):
+            case "status":
+                # After the end only the disconnecting sites change.
+                if self.status.state not in rpc.FINAL_STATES or observation.status.state != self.status.state:
+                    self.status = observation.status
+            case "site_round":
+                part = observation.site_round
+                self._pending[part.round, part.site, part.evaluated_round] = part
+            case "round_closed":
+                return self._close(observation.round_closed)
+        self._write_complete()
+        return None
+
+    def _close(self, closed: pb.RoundClosed) -> ClosedRound | None:
+        is_new = closed.round not in self._rounds_written
+        self.closed[closed.round] = closed
+        self._write_complete()
+        record = ClosedRound(
+            round=closed.round,
+            sites=tuple(closed.sites),
+            missing=tuple(closed.missing),
+            opened_at=closed.opened_at,
+            closed_at=closed.closed_at,
+            wait_seconds=closed.wait_seconds,
+            aggregate_seconds=closed.aggregate_seconds,
+        )
+        # After its sites' parts, so that a reader of this line finds those complete.
+        if is_new:
+            self._rounds_written.add(closed.round)
+            with self._rounds.open("a", encoding="utf-8") as file:
+                file.write(_line(record))
+        return record if is_new else None
+
+    def _write_complete(self) -> None:
+        """Write the parts of closed rounds (a site's waiting time is known then), and evaluations."""
+        ready = [key for key, part in sorted(self._pending.items()) if part.round in self.closed or part.samples == 0]
+        with self._metrics.open("a", encoding="utf-8") as file:
+            for key in ready:
+                part = self._pending.pop(key)
+                if key not in self._written:
+                    self._written.add(key)
+                    self.records.append(_record(part, self.closed.get(part.round), self.status))
+                    file.write(_line(self.records[-1]))
+
+
+def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobStatus) -> RoundRecord:
+    """Convert one site's part in a round; numbers that the site cannot mean are dropped."""
+    report, release = part.report, part.release
+    has_waited = closed and part.samples and part.received_at
+    return RoundRecord(
+        attempt=status.attempt or 1,
+        round=part.round,
+        site=part.site,
+        samples=part.samples,
+        weight=part.weight,
+        metrics=means(report.metrics),
+        evaluated_round=part.evaluated_round,
+        train_loss=report.train_loss if part.samples and abs(report.train_loss) <= LARGEST else None,
+        steps=report.steps,
+        nbytes_up=part.nbytes,
+        nbytes_down=status.latest.nbytes,  # a site fetches one model a round, all of the same size
+        seconds=Seconds(
+            fetch=_within(report.fetch_seconds, LONGEST_S),
+            evaluate=_within(report.evaluate_seconds, LONGEST_S),
+            train=_within(report.train_seconds, LONGEST_S),
+            filter=_within(release.filter_seconds, LONGEST_S),
+            submit=part.submit_seconds,
+            wait=max(0.0, closed.closed_at - part.received_at) if closed and has_waited else 0.0,
+        ),
+        release=Release(
+            filters=tuple(release.filters),
+            epsilon=_within(release.epsilon, LARGEST),
+            delta=_within(release.delta, LARGEST),
+            spent_epsilon=_within(release.spent_epsilon, LARGEST),
+            meaningful=release.meaningful,
+            nbytes_in=release.nbytes_in,
+        )
+        if part.samples
+        else None,
+        received_at=part.received_at or None,
+    )
+
+
+def means(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, Mean]:
+    """Convert metrics, without sums that are infinite or not a number."""
+    return {
+        name: Mean(sum=mean.sum, count=mean.count) for name, mean in sorted(metrics.items()) if abs(mean.sum) <= LARGEST
+    }
+
+
+def _within(value: float, largest: float) -> float:
+    return value if 0 <= value <= largest else 0.0
+
+
+def _line(record: RoundRecord | ClosedRound) -> str:
+    return record.model_dump_json(by_alias=True) + "\n"

@@ -1,0 +1,235 @@
+"""What a run produces: `result.json`, the report, and the model with a bundle or the program that loads it."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from importlib.metadata import version
+from math import prod
+from pathlib import Path
+from typing import Literal
+
+from fedward_cli.results import (
+    METRICS,
+    RESULT,
+    ROUNDS,
+    ModelRecord,
+    Network,
+    Problem,
+    Result,
+    Segmentation,
+    SiteResult,
+    mean_over_sites,
+    write_record,
+)
+from fedward_cli.runs.folder import Attempt, Folder
+from fedward_cli.runs.label_values import read_label_values
+from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_cli.runs.observe import History
+from fedward_imaging.datasets.layouts import region_names
+from fedward_protocol.files import digest_file, replacing
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import Layout
+from fedward_protocol.wire import federation_pb2 as pb
+
+State = Literal["Running", "Completed", "Failed", "Stopped"]
+NOT_EVALUATED = "NotEvaluated"
+
+
+@dataclass(frozen=True, slots=True)
+class Ending:
+    """How and when a run ended; `parameters` counts those of its model."""
+
+    state: State
+    finished_at: datetime | None = None
+    failure: Problem | None = None
+    problems: tuple[Problem, ...] = ()
+    parameters: int = 0
+
+
+def result_of(attempt: Attempt, history: History, started_at: datetime, ending: Ending) -> Result:
+    """Summarise a run so far."""
+    plan, status, network = attempt.plan, history.status, attempt.plan.model.network
+    model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
+    sites = tuple(_site(name, history, model.round if model else -1) for name in plan.sites)
+    missing = tuple(
+        Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
+        for number, closed in sorted(history.closed.items())
+        for site in closed.missing
+    )
+    unmeasured: list[Problem] = []
+    if ending.state == "Completed" and plan.evaluation.metric and plan.evaluation.metric not in status.metrics:
+        detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
+        unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
+    unscored = [site.name for site in sites if not site.metrics]
+    if ending.state == "Completed" and 0 < len(unscored) < len(sites):
+        detail = f"the means leave out {', '.join(unscored)}, where the delivered model was not evaluated"
+        unmeasured.append(Problem(reason=NOT_EVALUATED, detail=detail))
+    return Result(
+        state=ending.state,
+        name=plan.job.name,
+        namespace=plan.job.namespace,
+        federation=plan.federation,
+        network=Network(
+            name=network.name if network else "MONAI bundle" if plan.model.bundle else "",
+            local_epochs=plan.training.local_epochs,
+            modalities=plan.data.modalities if network else (),
+            aggregation=plan.aggregation.algorithm,
+            is_secure=plan.aggregation.is_secure,
+            filters=tuple(each.name for each in plan.privacy.filters),
+            patient_privacy=_patient_privacy(plan),
+        ),
+        segmentation=_segmentation(plan),
+        seed=plan.seed,
+        attempt=attempt.number,
+        software=f"fedward {version('fedward')}",
+        plan_digest=plan.digest().hex(),
+        started_at=started_at,
+        finished_at=ending.finished_at,
+        rounds_planned=plan.rounds.count,
+        rounds_done=max(history.closed, default=0),
+        ended_early=status.ended_early,
+        metric=plan.evaluation.metric,
+        direction=plan.evaluation.direction,
+        model=ModelRecord(
+            round=model.round, digest=model.digest.hex(), nbytes=model.nbytes, parameters=ending.parameters
+        )
+        if model
+        else None,
+        metrics=mean_over_sites({site.name: site.metrics for site in sites}),
+        sites=sites,
+        nbytes_up=sum(site.nbytes_up for site in sites),
+        nbytes_down=sum(site.nbytes_down for site in sites),
+        aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
+        failure=ending.failure,
+        problems=(*missing, *ending.problems, *unmeasured),
+    )
+
+
+def _segmentation(plan: Plan) -> Segmentation | None:
+    if not plan.model.is_built_in:
+        return None
+    dimensions: Literal[2, 3] = 2 if len(plan.training.patch) == 2 else 3
+    return Segmentation(regions=region_names(plan.data), is_brats=plan.data.regions is None, dimensions=dimensions)
+
+
+def _patient_privacy(plan: Plan) -> str:
+    settings = plan.training.differential_privacy
+    if settings is None or plan.model.network is None:
+        return ""
+    strength = f"ε = {settings.target_epsilon:g}" if settings.target_epsilon else f"noise {settings.noise_multiplier:g}"
+    return f"{strength}, δ = {settings.delta:g}"
+
+
+def _site(name: str, history: History, model_round: int) -> SiteResult:
+    status = next((each for each in history.status.sites if each.name == name), pb.SiteStatus(name=name))
+    records = [record for record in history.records if record.site == name]
+    releases = [record.release for record in records if record.release is not None]
+    # A site disconnects after the end; it has finished if it took part in the last round.
+    last = max(history.closed, default=0)
+    has_finished = history.status.state == "Completed" and any(record.round == last for record in records)
+    measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
+    return SiteResult(
+        name=name,
+        state="Finished" if has_finished else status.state,
+        training_cases=status.training_cases,
+        validation_cases=status.validation_cases,
+        skipped_cases=status.skipped_cases,
+        rounds=sum(name in closed.sites for closed in history.closed.values()),
+        metrics=measured[-1] if measured else {},
+        nbytes_up=sum(record.nbytes_up for record in records),
+        nbytes_down=sum(record.nbytes_down for record in records),
+        refusals=status.refusals,
+        spent_epsilon=max((release.spent_epsilon for release in releases), default=0.0),
+        delta=max((release.delta for release in releases), default=0.0),
+        meaningful=bool(releases) and releases[-1].meaningful,
+    )
+
+
+def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | None = None) -> int:
+    """Write the best model (or the last, if none was evaluated) with a bundle or the program that loads it.
+
+    Args:
+        folder: the run's folder.
+        plan: the plan of the job.
+        status: the aggregator's last status.
+        fetched: the model of a job in a cluster; None to read the local aggregator's.
+
+    Returns:
+        The number of parameters.
+
+    Raises:
+        RefusedError: WRONG_DIGEST, the file is not the model that the aggregator announced.
+        OSError: a file cannot be read or written.
+    """
+    model = status.best if status.HasField("best") else status.latest
+    source = fetched or folder.aggregator / "models" / f"{model.round:05d}.safetensors"
+    if digest_file(source).digest != model.digest:
+        raise RefusedError(Reason.WRONG_DIGEST, f"{source} is not round {model.round}'s model")
+    with source.open("rb") as file, replacing(folder.model) as copied:
+        shutil.copyfileobj(file, copied)
+    if plan.model.script:
+        _write_files(folder.out / "program", plan.model.script.paths())
+    else:
+        _write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
+        copy = folder.bundle / "models" / "model.safetensors"
+        copy.parent.mkdir(exist_ok=True)
+        copy.unlink(missing_ok=True)
+        try:
+            os.link(folder.model, copy)
+        except OSError:
+            shutil.copyfile(folder.model, copy)
+    return sum(prod(spec.shape) for spec in Layout.read(folder.model).specs)
+
+
+def _write_files(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, encoding="utf-8")
+
+
+def write_ended_job(
+    folder: Folder,
+    attempt: int,
+    started_at: datetime | None,
+    ending: Ending,
+    observations: Iterable[pb.Observation],
+    model: Path | None,
+) -> Path:
+    """Fill the folder of a job that has ended in a cluster like that of a local run, and return its report.
+
+    Args:
+        folder: contains the job's plan; its records are overwritten.
+        attempt: the last one.
+        started_at: None if unknown.
+        ending: its failure is used where the job's history names none.
+        observations: the job's history, the status first.
+        model: the delivered model, which is copied.
+
+    Raises:
+        InputError: the plan is damaged.
+        RefusedError: WRONG_DIGEST, the model is not the one that the aggregator announced.
+        OSError: a file cannot be read or written.
+    """
+    from fedward_cli.report import write_report
+
+    folder.attempt.write_text(json.dumps({"attempt": attempt}))
+    for name in (METRICS, ROUNDS):
+        (folder.out / name).unlink(missing_ok=True)
+    plan, history = folder.read_plan(), History(folder.out)
+    for observation in observations:
+        history.take(observation)
+    status, failure = history.status, ending.failure
+    if failure and status.HasField("failure"):
+        failure = Problem(reason=status.failure.reason, detail=status.failure.message, round=status.round)
+    parameters = deliver(folder, plan, status, model) if model else 0
+    ending = replace(ending, failure=failure, parameters=parameters)
+    started_at = started_at or ending.finished_at or datetime.now(UTC)
+    result = result_of(Attempt(plan, attempt), history, started_at, ending)
+    write_record(folder.out / RESULT, result.model_copy(update={"fetched": True}))
+    return write_report(folder.out)
