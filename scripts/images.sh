@@ -13,11 +13,11 @@ cd "$(dirname "$0")/.."
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/fedward/images
 version=$(sed -n 's/^version = "\(.*\)"/\1/p' pyproject.toml)
-images=(operator aggregator tracker ingress-proxy gateway trainer)
+images=(operator aggregator tracker ingress-proxy gateway trainer cli)
 [ -z "${CUDA12:-}" ] || images+=(trainer-cuda12)
 declare -A folders=(
   [operator]=operator [aggregator]=server_image [tracker]=server_image [ingress-proxy]=server_image
-  [gateway]=node_image [trainer]=node_image [trainer-cuda12]=node_image
+  [gateway]=node_image [trainer]=node_image [trainer-cuda12]=node_image [cli]=cli
 )
 platform=(--platform "${PLATFORM:-linux/amd64}")
 [ "${platform[1]} $(uname -m)" != "linux/amd64 x86_64" ] || platform=()  # the builder's own

@@ -6,7 +6,10 @@ packages=(
   buildah mmdebstrap                                                        # images
   tinyproxy nginx libnginx-mod-stream                                       # a hospital's proxy, the hub's ingress proxy
   zsh fish libfaketime                                                      # shells with completion, wrong clocks
+  orthanc orthanc-dicomweb dicom3tools dcm2niix                             # a PACS, and other readers of DICOM
 )
 if dpkg -s "${packages[@]}" >/dev/null 2>&1; then exit 0; fi
+# Debian starts a newly installed service unless it is masked.
+if [ -d /run/systemd/system ] && ! dpkg -s orthanc >/dev/null 2>&1; then systemctl mask --quiet orthanc; fi
 apt-get update -qq
-DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends "${packages[@]}" >/dev/null
+RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends "${packages[@]}" >/dev/null

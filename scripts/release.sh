@@ -25,7 +25,7 @@ for chart in fedward-hub fedward-site; do
 done
 
 cd scripts/requirements
-images=({operator:operator,aggregator:server,tracker:tracker,gateway:gateway,trainer:node}.txt ingress-proxy:/dev/null)
+images=({operator:operator,aggregator:server,tracker:tracker,gateway:gateway,trainer:node,cli:cli}.txt ingress-proxy:/dev/null)
 if [ -n "${CUDA12:-}" ]; then
   # The locked NVIDIA libraries and the hashes of torch are those for CUDA 13.
   grep -oE '^[a-z][^ ]*==[^ ]+' node.txt | grep -vE '^(triton==|nvidia-|cuda-)' >"$work/cuda12.txt"

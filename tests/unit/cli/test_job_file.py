@@ -12,7 +12,8 @@ from fedward_cli.errors import InputError
 from fedward_cli.job_file import load_job
 from fedward_cli.new_job import parse_sites
 
-EXAMPLES = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
+MANIFESTS = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
+EXAMPLES = [path for path in MANIFESTS if path.name != "import-job.yaml"]
 BUNDLE = """\
 ---
 apiVersion: v1

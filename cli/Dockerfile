@@ -1,0 +1,26 @@
+# The `fedward` command without PyTorch, for examples/import-job.yaml. Build it from the repository's root:
+#   docker build -f cli/Dockerfile --target cli .
+ARG BASE_IMAGE=python:3.11-slim
+
+FROM ${BASE_IMAGE} AS wheel
+WORKDIR /src
+COPY scripts/requirements/bootstrap.txt ./
+RUN pip install --no-cache-dir --require-hashes -r bootstrap.txt
+COPY pyproject.toml README.md LICENSE ./
+COPY protocol protocol
+COPY server_image server_image
+COPY cli cli
+COPY node_image node_image
+COPY operator operator
+RUN pip wheel --no-build-isolation --no-deps --wheel-dir /wheels .
+
+FROM ${BASE_IMAGE} AS cli
+RUN apt-get update && apt-get install --yes --no-install-recommends tini && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 65532 --home-dir /tmp fedward
+ENV HOME=/tmp USER=fedward PYTHONDONTWRITEBYTECODE=1 PYTHONSAFEPATH=1 PYTHONUNBUFFERED=1
+COPY scripts/requirements/cli.txt /requirements.txt
+RUN pip install --no-cache-dir --require-hashes -r /requirements.txt
+COPY --from=wheel /wheels /wheels
+RUN pip install --no-cache-dir --no-deps /wheels/*.whl
+USER 65532:65532
+ENTRYPOINT ["tini", "--", "fedward"]
