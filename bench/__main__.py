@@ -1,6 +1,6 @@
-"""Run benchmarks: `python -m bench [transport|training|operator|privacy|memory]...`, or `accuracy DIR`.
+"""Run benchmarks: `python -m bench TOPIC...`, or `python -m bench TOPIC ARGUMENT...`.
 
-Without arguments, the first two.
+A topic is a module of this folder with a function `rows`. Without arguments: transport and training.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import importlib
 import os
 import sys
+from pathlib import Path
 
 
 def main() -> int:
@@ -15,7 +16,8 @@ def main() -> int:
     print(f"{os.cpu_count()} cores, load {os.getloadavg()[0]:.1f}", flush=True)
     topics = sys.argv[1:] or ["transport", "training"]
     arguments = []
-    if topics[0] == "accuracy":
+    modules = {path.stem for path in Path(__file__).parent.glob("*.py")}
+    if not modules.issuperset(topics):
         arguments = topics[1:]
         topics = topics[:1]
     missed = False

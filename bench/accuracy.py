@@ -57,6 +57,15 @@ def rows(source: str = "", out: str = "") -> Iterator[Row]:
 
 def make_sites(source: Path, folder: Path) -> Path:
     """Divide a data set by patient into the sites and a test set; return their folder."""
+    options = ("--shares", ",".join(map(str, SHARES.values())), "--test", TEST_SHARE)
+    cpu_seconds(*FEDWARD, "data", "split", with_patients(source, folder), folder / "sites", *options)
+    return folder / "sites"
+
+
+def with_patients(source: Path, folder: Path) -> Path:
+    """Return the data set, or a copy in `folder` that declares its patients."""
+    if not (source / "dataset.json").exists():
+        return source
     document = json.loads((source / "dataset.json").read_bytes())
     if document.get("name") == "Hippocampus":
         # Its cases 2k - 1 and 2k appear to be the two sides of one person, which the data set does not declare.
@@ -64,9 +73,7 @@ def make_sites(source: Path, folder: Path) -> Path:
         document["patients"] = {name: f"person-{(int(name[-3:]) + 1) // 2}" for name in names}
         source = shutil.copytree(source, folder / "source", copy_function=shutil.copyfile)
         (source / "dataset.json").write_text(json.dumps(document))
-    shares = ",".join(map(str, SHARES.values()))
-    cpu_seconds(*FEDWARD, "data", "split", source, folder / "sites", "--shares", shares, "--test", TEST_SHARE)
-    return folder / "sites"
+    return source
 
 
 def files_of(case: Case) -> dict[str, str]:
