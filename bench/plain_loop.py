@@ -75,11 +75,17 @@ def train(network: DynUNet, task: dict[str, Any], best_model: Path) -> None:
     schedule = torch.optim.lr_scheduler.CosineAnnealingLR(optimizer, rounds)
     loss_function = DiceCELoss(include_background=False, to_onehot_y=True, softmax=True, batch=True)
     best = -math.inf
+    processor = Path("/proc/cpuinfo")
+    is_mixed = bool(training.get("cpuAmp")) and processor.exists() and "avx512_bf16" in processor.read_text()
+    if is_mixed:
+        network.to(memory_format=torch.channels_last_3d)
     for number in range(1, rounds + 1):
         network.train()
         for batch in batches:
             optimizer.zero_grad()
-            loss_function(network(batch["image"].as_tensor()), batch["label"].as_tensor()).backward()
+            with torch.autocast("cpu", torch.bfloat16, enabled=is_mixed):
+                logits = network(batch["image"].as_tensor())
+            loss_function(logits.float(), batch["label"].as_tensor()).backward()
             optimizer.step()
         schedule.step()
         if number % plan["evaluation"]["every"] == 0 or number == rounds:

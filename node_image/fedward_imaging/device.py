@@ -67,6 +67,14 @@ def half_precision(device: torch.device) -> torch.dtype | None:
     return torch.bfloat16 if torch.cuda.is_bf16_supported(including_emulation=False) else torch.float16
 
 
+def cpu_has_bfloat16() -> bool:
+    """Return whether this CPU computes in bfloat16. Others emulate it, which is slower than single precision."""
+    try:
+        return "avx512_bf16" in Path("/proc/cpuinfo").read_text().split()
+    except OSError:
+        return False
+
+
 def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool]) -> str | None:
     """Return the sign that this process was allocated a GPU; None without one.
 

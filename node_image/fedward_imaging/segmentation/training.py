@@ -7,13 +7,15 @@ import math
 import secrets
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Protocol
 
 import torch
 from monai.data import DataLoader
+from monai.networks.nets import DynUNet
 
 import fedward
-from fedward_imaging.device import half_precision
+from fedward_imaging.device import cpu_has_bfloat16, half_precision
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.checkpoint import Checkpoint
 from fedward_imaging.segmentation.losses import compute_loss
@@ -63,6 +65,41 @@ def train(
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite.
     """
+    with _fastest_layout(network, plan.training):
+        _train(network, cases, plan, task, checkpoint, private)
+
+
+def _uses_cpu_amp(network: torch.nn.Module, training: Training) -> bool:
+    is_wanted = training.amp and bool(training.cpu_amp)
+    return is_wanted and next(network.parameters()).device.type == "cpu" and cpu_has_bfloat16()
+
+
+@contextmanager
+def _fastest_layout(network: torch.nn.Module, training: Training) -> Iterator[None]:
+    """Store kernels with their channels last for mixed precision on a CPU, and restore them afterwards.
+
+    Only for DynUNet: some other networks take views of their feature maps, which that layout does not allow.
+    """
+    layouts = {4: torch.channels_last, 5: torch.channels_last_3d}
+    applies = isinstance(network, DynUNet) and _uses_cpu_amp(network, training)
+    kernels = [each for each in network.parameters() if applies and each.ndim in layouts]
+    for kernel in kernels:
+        kernel.data = kernel.data.clone(memory_format=layouts[kernel.ndim])
+    try:
+        yield
+    finally:
+        for kernel in kernels:
+            kernel.data = kernel.data.clone(memory_format=torch.contiguous_format)
+
+
+def _train(
+    network: torch.nn.Module,
+    cases: Sequence[Item],
+    plan: Plan,
+    task: fedward.Task,
+    checkpoint: Checkpoint,
+    private: PrivateGradients | None,
+) -> None:
     size = plan.training.batch_size
     stepper = _Stepper(network, plan, task, private)
     stepper.restore(checkpoint.state)
@@ -121,7 +158,7 @@ def _timed(loader: Iterable[Any], waits: list[float]) -> Iterator[Any]:
 
 
 class _Stepper:
-    """Takes optimiser steps, in mixed precision on a GPU."""
+    """Takes optimiser steps, in mixed precision where the plan and the device allow it."""
 
     def __init__(
         self, network: torch.nn.Module, plan: Plan, task: fedward.Task, private: PrivateGradients | None
@@ -132,6 +169,8 @@ class _Stepper:
         self._private = private
         self.device = next(network.parameters()).device
         self._half = half_precision(self.device) if plan.training.amp else None
+        if _uses_cpu_amp(network, plan.training):
+            self._half = torch.bfloat16
         if private and self._half == torch.float16:  # its gradients need scaling, which would defeat their clipping
             self._half = None
         self._scaler = torch.amp.GradScaler(self.device.type, enabled=self._half == torch.float16)

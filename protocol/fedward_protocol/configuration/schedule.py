@@ -69,6 +69,8 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
     _choose_optimizer(draft, recipe)
+    if draft.is_quick and draft.get("training.amp") is not False:
+        draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
 
@@ -139,7 +141,8 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
     the advance by 1 / (1 - β).
     """
-    has_noise = draft.is_private or bool(draft.get("privacy.filters"))
+    filters = {each.get("name") for each in draft.get("privacy.filters") or ()}
+    has_noise = draft.is_private or not filters.isdisjoint({"gaussianNoise", "svt"})
     # Momentum can carry the running variances of batch normalisation below zero.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm

@@ -122,6 +122,10 @@ class Training(Frozen):
         Literal["DiceFocal", "DiceCE"], Field(description="Sum of Dice and focal, or of Dice and cross-entropy")
     ] = "DiceFocal"
     amp: Annotated[bool, Field(description="Mixed precision where there is a GPU")] = True
+    cpu_amp: (
+        Annotated[bool, Field(description="Built-in task: mixed precision on a CPU that has bfloat16 instructions")]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     patch: Annotated[
         tuple[Voxels, ...],
         Field(

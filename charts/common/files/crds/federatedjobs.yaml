@@ -374,6 +374,9 @@ spec:
                   amp:
                     type: boolean
                     description: 'Mixed precision where there is a GPU. Default: true'
+                  cpuAmp:
+                    type: boolean
+                    description: 'Built-in task: mixed precision on a CPU that has bfloat16 instructions'
                   patch:
                     type: array
                     description: 'Voxels of a training crop and of the sliding window, two numbers for 2D images; a smaller
@@ -1224,10 +1227,11 @@ spec:
             == oldSelf.spec.training.loss : !has(self.spec.model.auto) && (has(self.spec.training.loss) ? self.spec.training.loss
             == "DiceFocal" : oldSelf.spec.training.loss == "DiceFocal")) && (has(self.spec.training.amp) == has(oldSelf.spec.training.amp)
             ? !has(self.spec.training.amp) || self.spec.training.amp == oldSelf.spec.training.amp : !has(self.spec.model.auto)
-            && (has(self.spec.training.amp) ? self.spec.training.amp == true : oldSelf.spec.training.amp == true)) && (has(self.spec.training.patch)
-            == has(oldSelf.spec.training.patch) ? !has(self.spec.training.patch) || self.spec.training.patch == oldSelf.spec.training.patch
-            : !has(self.spec.model.auto) && (has(self.spec.training.patch) ? self.spec.training.patch == [128, 128, 128] :
-            oldSelf.spec.training.patch == [128, 128, 128])) && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing)
+            && (has(self.spec.training.amp) ? self.spec.training.amp == true : oldSelf.spec.training.amp == true)) && (has(self.spec.training.cpuAmp)
+            == has(oldSelf.spec.training.cpuAmp) && (!has(self.spec.training.cpuAmp) || self.spec.training.cpuAmp == oldSelf.spec.training.cpuAmp))
+            && (has(self.spec.training.patch) == has(oldSelf.spec.training.patch) ? !has(self.spec.training.patch) || self.spec.training.patch
+            == oldSelf.spec.training.patch : !has(self.spec.model.auto) && (has(self.spec.training.patch) ? self.spec.training.patch
+            == [128, 128, 128] : oldSelf.spec.training.patch == [128, 128, 128])) && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing)
             && (!has(self.spec.training.spacing) || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.cacheRate)
             == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate ==
             oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate
