@@ -1,11 +1,11 @@
-"""Settings of the hub, and its caches: each keeps of an object what the reconcilers read."""
+"""The hub's caches: each keeps of an object what the reconcilers read."""
 
 from __future__ import annotations
 
 import base64
 import hashlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from operator import attrgetter
@@ -15,83 +15,59 @@ from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, pods
 from fedward_operator.api.site import FederatedSiteStatus
+from fedward_operator.hub.children import (
+    AGGREGATOR,
+    PORT,
+    TRACKER,
+    Manifest,
+    Owner,
+    child_manifest,
+    owner_labels,
+    pod_labels,
+    pod_selector,
+)
+from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_operator.kube.informer import Cache, Key, key_of
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import HEARTBEAT, LABEL_COMPONENT, LABEL_SIDE, LABEL_UID, SIGNER
 
-PORT = 8443
-AGGREGATOR, TRACKER = "aggregator", "tracker"
-"""Components of a job's pods."""
+__all__ = [
+    "AGGREGATOR",
+    "ChildView",
+    "FederatedJobView",
+    "HEARTBEAT_TIMEOUT",
+    "Heartbeat",
+    "HubCaches",
+    "HubSettings",
+    "HubSiteJobView",
+    "Manifest",
+    "OwnedView",
+    "Owner",
+    "PORT",
+    "SigningRequest",
+    "SiteView",
+    "TRACKER",
+    "WATCHED",
+    "child_manifest",
+    "network_policy_hash",
+    "own",
+    "owner_labels",
+    "pod_labels",
+    "pod_selector",
+    "service_content",
+    "view_child",
+    "view_federated_job",
+    "view_heartbeat",
+    "view_secret",
+    "view_signing_request",
+    "view_site",
+    "view_site_job",
+]
 
 HEARTBEAT_TIMEOUT = timedelta(seconds=15)
 """A site counts as connected for this long after its last heartbeat."""
 _MAX_CLOCK_ERROR = timedelta(minutes=10)
-
-Manifest = dict[str, Any]
-
-
-@dataclass(frozen=True, slots=True)
-class HubSettings:
-    """Options of the hub role, named and described as on the command line."""
-
-    federation: str
-    address: str
-    aggregator_image: str
-    trainer_image: str
-    storage_class: str | None = None
-    storage: str = "20Gi"
-    site_certificate_life: timedelta = timedelta(days=30)
-    namespace: str = "fedward"
-    scrapers: Sequence[Mapping[str, Any]] = ()
-    tracker_image: str = ""
-    tracking_egress: Sequence[Mapping[str, Any]] = ()
-    pod_template: Mapping[str, Any] = field(default_factory=dict)
-
-
-@dataclass(frozen=True, slots=True)
-class Owner:
-    """A FederatedJob that owns other objects."""
-
-    namespace: str
-    name: str
-    uid: str
-
-    @property
-    def key(self) -> Key:
-        return self.namespace, self.name
-
-    @property
-    def metadata(self) -> Manifest:
-        return {"namespace": self.namespace, "name": self.name, "uid": self.uid}
-
-
-def owner_labels(owner: Owner) -> dict[str, str]:
-    return {
-        naming.LABEL_JOB: owner.name,
-        naming.LABEL_NAMESPACE: owner.namespace,
-        naming.LABEL_UID: owner.uid,
-    }
-
-
-def child_manifest(kind: Kind, owner: Owner, name: str, **content: Any) -> Manifest:
-    """Return the manifest of an object that is garbage-collected with its job."""
-    reference = kinds.FEDERATED_JOB.owner_reference(owner.name, owner.uid) | {"blockOwnerDeletion": True}
-    metadata = {
-        "namespace": owner.namespace,
-        "name": name,
-        "labels": owner_labels(owner),
-        "ownerReferences": [reference],
-    }
-    return kind.manifest(metadata, **content)
-
-
-def pod_selector(owner: Owner, component: str) -> dict[str, str]:
-    return {naming.LABEL_COMPONENT: component, naming.LABEL_UID: owner.uid}
-
-
-def pod_labels(owner: Owner, component: str, attempt: int) -> dict[str, str]:
-    return {**owner_labels(owner), naming.LABEL_COMPONENT: component, naming.LABEL_ATTEMPT: str(attempt)}
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,8 @@ from typing import Any
 from fedward_operator import naming
 from fedward_operator.conditions import show_time
 from fedward_operator.hub.authority_secret import read_authority
-from fedward_operator.hub.cache import HubCaches, Manifest, Owner, SigningRequest, SiteView, child_manifest, view_site
+from fedward_operator.hub.cache import HubCaches, SigningRequest, SiteView, view_site
+from fedward_operator.hub.children import Manifest, Owner, child_manifest
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, Object, UnavailableError
 from fedward_protocol import pki

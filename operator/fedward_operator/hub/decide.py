@@ -1,32 +1,42 @@
-"""Decide what a FederatedJob needs next, and build its status. Nothing here reads or writes anything."""
+"""Decide what a FederatedJob needs next. Nothing here reads or writes anything."""
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from datetime import datetime
-from enum import Enum
-from typing import Any
-
-from pydantic import ValidationError
-
 from fedward_operator import conditions
 from fedward_operator.api.job import (
-    COUNTS,
-    MOST_JOB_METRICS,
-    TAKES_PART,
-    FederatedJobSpec,
-    FederatedJobStatus,
     quorum_of,
 )
-from fedward_operator.conditions import Finding, find
-from fedward_operator.hub.cache import HubSiteJobView, Manifest
-from fedward_operator.hub.planning import evaluation_of
-from fedward_operator.pods import JobView, PodView, Problem, diagnose
-from fedward_protocol.plan import MOST_METRICS
-from fedward_protocol.reasons import Reason, describe
-from fedward_protocol.wire import federation_pb2 as pb
+from fedward_operator.conditions import find
+from fedward_operator.hub.observed import ENDED, Decision, Observed, PlanNotes, Stage, Status, Tracker
+from fedward_operator.hub.status import (
+    LOGGED,
+    NOT_LOGGED,
+    NOT_OFFERED,
+    build_status,
+    invalid_status,
+    is_tracking_settled,
+    tracked_condition,
+)
+from fedward_operator.pods import JobView, Problem, diagnose
+from fedward_protocol.reasons import Reason
+
+__all__ = [
+    "Decision",
+    "ENDED",
+    "LOGGED",
+    "NOT_LOGGED",
+    "NOT_OFFERED",
+    "Observed",
+    "PlanNotes",
+    "Stage",
+    "Status",
+    "Tracker",
+    "build_status",
+    "decide",
+    "invalid_status",
+    "is_tracking_settled",
+    "tracked_condition",
+]
 
 _MAX_RETRY_PLAN_S = 30.0
 """What a plan needs, such as a ConfigMap, may be created later, usually at once."""
@@ -35,120 +45,6 @@ _TRAINERS_END_S = 60.0
 """After a job's end its trainers end by themselves. Those that missed it would try to connect for ever."""
 _MAX_LOGGING_S = 25 * 3600
 """An expired job stays until it is logged, but not longer than this."""
-
-Status = dict[str, Any]
-
-
-class Stage(Enum):
-    """Which of a job's objects exist."""
-
-    UNPLANNED = "none"
-    WAITING = "only the plan"
-    RUNNING = "all of them"
-    SUSPENDED = "no aggregator, and suspended trainers"
-    COMPLETED = "what is left"
-    FAILED = "what is left, and suspended trainers"
-
-
-_ENDED = (Stage.COMPLETED, Stage.FAILED)
-_UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
-_HEALTHY = ("Pending", "Waiting", "Starting", "Suspended", "Completed", *TAKES_PART)
-"""Site states that need no attention; any other one is the reason why its trainer does not run."""
-NOT_OFFERED, LOGGED, NOT_LOGGED = "HubDoesNotTrack", "Logged", "NotLogged"
-"""Reasons of the condition `Tracked` that no longer change once the job has ended."""
-_LOG_BY_HAND = "fedward report JOB, then fedward track FOLDER, logs it from your machine"
-
-
-@dataclass(frozen=True, slots=True)
-class Tracker:
-    """The Job that logs a FederatedJob to MLflow once it has ended.
-
-    Attributes:
-        offered: whether this hub creates trackers.
-    """
-
-    offered: bool = False
-    job: JobView | None = None
-    refused: Problem | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class PlanNotes:
-    """What a job's status shows about its plan.
-
-    Attributes:
-        choices: of `model.auto`.
-        warnings: about the sites' data when the plan was made; None if no site shared any statistics.
-    """
-
-    rounds: int
-    choices: Sequence[Mapping[str, str]]
-    warnings: str | None
-
-
-@dataclass(frozen=True, slots=True)
-class Observed:
-    """The state of a job and its objects.
-
-    Attributes:
-        sites: the sites in the plan; None while there is no plan.
-        unplanned: why there is no plan.
-        aggregator, pods: the aggregator's Job of the current attempt, and its pods.
-        not_created: why Kubernetes could not create a pod of it.
-        progress: as the aggregator reports it.
-        refused: why the last write failed.
-        new_notes: about a plan that the status does not have yet.
-    """
-
-    spec: FederatedJobSpec
-    generation: int
-    status: Mapping[str, Any]
-    now: datetime
-    sites: Sequence[str] | None = None
-    unplanned: Problem | None = None
-    connected: Mapping[str, bool] = field(default_factory=dict)
-    revoked: frozenset[str] = frozenset()
-    site_jobs: Mapping[str, HubSiteJobView] = field(default_factory=dict)
-    aggregator: JobView | None = None
-    pods: Sequence[PodView] = ()
-    not_created: str | None = None
-    progress: pb.JobStatus | None = None
-    refused: Problem | None = None
-    tracker: Tracker = Tracker()
-    new_notes: PlanNotes | None = None
-
-    @property
-    def notes(self) -> PlanNotes:
-        checked = find(self.status.get("conditions") or (), "DatasetsValid")
-        warnings = checked.get("message", "") if checked else None
-        return self.new_notes or PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings)
-
-    @property
-    def rounds(self) -> int:
-        """The number of rounds; 0 until `model.auto` has chosen it."""
-        if self.spec.rounds.count is not None:
-            return self.spec.rounds.count
-        return self.notes.rounds if self.sites is not None else 0
-
-
-@dataclass(frozen=True, slots=True)
-class Decision:
-    """What to do with a job.
-
-    Attributes:
-        attempt: rises each time the job starts from its checkpoint.
-        why: what keeps the job from running, or how it ended.
-        stops_trainers: suspend the trainers that have not ended with the job.
-        expired: delete the job.
-        again_s: when to decide again if nothing changes before.
-    """
-
-    stage: Stage
-    attempt: int
-    why: Problem | None = None
-    stops_trainers: bool = False
-    expired: bool = False
-    again_s: float | None = None
 
 
 def decide(seen: Observed) -> Decision:
@@ -227,229 +123,3 @@ def _missing_sites(seen: Observed) -> Problem | None:
         return None
     count = f"{len(sites) - len(absent)} of {len(sites)} sites are connected and the quorum is {quorum}"
     return Problem("WaitingForSites", f"{count}; not connected: {', '.join(absent)}"[:2048])
-
-
-def tracked_condition(
-    spec: FederatedJobSpec, status: Mapping[str, Any], tracker: Tracker, *, ended: bool
-) -> Finding | None:
-    """Return the condition `Tracked`; None for a job without `spec.tracking`."""
-    if spec.tracking is None:
-        return None
-    server = f"MLflow at {spec.tracking.mlflow.uri}"
-    if ended and is_tracking_settled(status):
-        before = find(status["conditions"], "Tracked") or {}
-        return Finding("Tracked", before["status"] == "True", before["reason"], before.get("message", ""))
-    if not tracker.offered:
-        text = f"this hub does not log to MLflow (the chart's tracking.enabled); once the job has ended, {_LOG_BY_HAND}"
-        return Finding("Tracked", False, NOT_OFFERED, text)
-    if tracker.refused is not None:
-        return Finding("Tracked", False, tracker.refused.reason, tracker.refused.message)
-    if not ended:
-        return Finding("Tracked", None, "JobNotFinished", f"{server} receives the run when the job has ended")
-    job = tracker.job
-    if job is not None and job.complete:
-        return Finding("Tracked", True, LOGGED, f"{server} has everything")
-    if job is not None and job.failed is not None:
-        return Finding("Tracked", False, NOT_LOGGED, f"{server}: {job.failed[1]}; {_LOG_BY_HAND}")
-    where = f"; kubectl logs -n {job.namespace} job/{job.name} shows problems" if job else ""
-    return Finding("Tracked", None, "Logging", f"the run is being logged to {server}{where}")
-
-
-def is_tracking_settled(status: Mapping[str, Any]) -> bool:
-    """Return whether the condition `Tracked` of a job that has ended is final."""
-    before = find(status.get("conditions") or (), "Tracked")
-    return before is not None and before["reason"] in (NOT_OFFERED, LOGGED, NOT_LOGGED)
-
-
-def build_status(seen: Observed, decision: Decision, plan_digest: str | None) -> Status:
-    """Return the complete status of a job, with defaults, as the API server returns it."""
-    if seen.progress is not None and seen.progress.attempt != decision.attempt:
-        seen = replace(seen, progress=None)
-    before, stage, progress = seen.status, decision.stage, seen.progress
-    before_sites = {site["name"]: site for site in before.get("sites") or ()}
-    reported = {site.name: site for site in progress.sites} if progress else {}
-    sites = [_site(seen, stage, name, before_sites.get(name, {}), reported.get(name)) for name in seen.sites or ()]
-    state = _state(seen, decision)
-    # None instead of an empty map, which server-side apply would turn into an invalid null.
-    metrics = (_shown(progress.metrics, seen.spec, MOST_JOB_METRICS) if progress else before.get("metrics")) or None
-    completed_before = conditions.holds(before.get("conditions") or (), "Completed")
-    current_round = progress.round if progress and not completed_before else before.get("round", 0)
-    if stage is Stage.COMPLETED and not completed_before and not (progress and progress.ended_early):
-        current_round = seen.rounds  # the last report may have been missed
-    start_time = before.get("startTime")
-    if stage is Stage.RUNNING:
-        start_time = start_time or conditions.show_time(seen.now)
-    elif stage is Stage.SUSPENDED:
-        start_time = None
-    findings = list(_findings(seen, decision, state, sites))
-    document: Status = {
-        "observedGeneration": seen.generation,
-        "planDigest": plan_digest,
-        "attempt": decision.attempt,
-        "startTime": start_time,
-        "completionTime": before.get("completionTime") or (conditions.show_time(seen.now) if stage in _ENDED else None),
-        "round": current_round,
-        "rounds": seen.rounds,
-        "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
-        "choices": seen.notes.choices or None,
-        "metrics": metrics,
-        "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
-        "model": _model(progress) or before.get("model"),
-        "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
-        "state": state,
-        "sites": sites,
-        "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
-    }
-    checked = FederatedJobStatus.model_validate({key: value for key, value in document.items() if value is not None})
-    return checked.model_dump(mode="json", by_alias=True, exclude_none=True)
-
-
-def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:
-    """Round the metrics that fit a status: the job's own first, and overall ones before those of a region."""
-    score = evaluation_of(spec).metric
-    # Finite sums can add up to infinity, which a status cannot hold.
-    names = [name for name, mean in means.items() if math.isfinite(mean)]
-    names.sort(key=lambda name: (name != score, "_" in name, name))
-    return {name: round(means[name], 6) for name in names[:most]}
-
-
-def _model(progress: pb.JobStatus | None) -> Status | None:
-    """Return the best model, or the last one if no metric compares them."""
-    if progress is None:
-        return None
-    model = progress.best if progress.HasField("best") else progress.latest
-    return {"round": model.round, "sha256": model.digest.hex()} if model.digest else None
-
-
-def invalid_status(job: Manifest, error: ValidationError, now: datetime) -> Status:
-    """Return the status of a job whose spec is invalid; its other conditions stay."""
-    first = error.errors()[0]
-    field = ".".join(str(part) for part in ("spec", *first["loc"]))
-    finding = Finding("Admitted", False, "SpecInvalid", f"{field}: {first['msg']}")
-    generation = job["metadata"].get("generation", 0)
-    before = job["status"].get("conditions") or []
-    joined = conditions.join(before, [finding], generation, now)
-    joined += [each for each in before if each["type"] != finding.type]
-    return {**job["status"], "state": "SpecInvalid", "observedGeneration": generation, "conditions": joined}
-
-
-def _state(seen: Observed, decision: Decision) -> str:
-    if decision.stage is Stage.WAITING:
-        return "WaitingForSites"
-    if decision.stage is not Stage.RUNNING:
-        return decision.stage.name.capitalize()
-    if decision.why is not None:
-        return decision.why.reason
-    if seen.progress is None:
-        return "Starting"
-    return "WaitingForQuorum" if seen.progress.state == "Waiting" else seen.progress.state
-
-
-def _count(sites: Sequence[Status], stage: Stage) -> int:
-    if stage in (Stage.SUSPENDED, Stage.WAITING, Stage.UNPLANNED):
-        return 0
-    return sum(site["state"] in COUNTS for site in sites)
-
-
-def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.SiteStatus | None) -> Status:
-    state, reason, message = _site_state(seen, stage, name, before, progress)
-    measured = progress.metrics.items() if progress else ()
-    means = {metric: mean.sum / mean.count for metric, mean in measured if mean.count}
-    site: Status = {
-        "name": name,
-        "state": state,
-        "message": message,
-        "round": progress.round if progress else before.get("round", 0),
-        "samples": (progress.training_cases if progress else 0) or before.get("samples"),
-        "metrics": (_shown(means, seen.spec, MOST_METRICS) if progress else before.get("metrics")) or None,
-        "reason": reason or None,
-    }
-    return {key: value for key, value in site.items() if value is not None}
-
-
-def _site_state(
-    seen: Observed, stage: Stage, name: str, before: Status, progress: pb.SiteStatus | None
-) -> tuple[str, str, str]:
-    """Return state, reason and message of a site, from its SiteJob, the aggregator and its heartbeat."""
-    dismissed = progress is not None and progress.reason == Reason.SITE_REVOKED
-    # A revocation after the end changes nothing.
-    revoked = before.get("reason") == Reason.SITE_REVOKED if stage in _ENDED else name in seen.revoked
-    if dismissed or revoked:
-        pending = "; the aggregator has not confirmed it yet" if stage is Stage.RUNNING and not dismissed else ""
-        return "Failed", Reason.SITE_REVOKED.value, describe(Reason.SITE_REVOKED) + pending
-    state, reason, message = "Pending", "", ""
-    site_job = seen.site_jobs.get(name)
-    if site_job is not None and site_job.answered == site_job.attempt:
-        state, reason, message = site_job.state, site_job.reason, site_job.message
-    if stage is Stage.RUNNING and progress and progress.state != "Absent" and state not in _UNAVAILABLE:
-        state, reason = progress.state, progress.reason
-    elif progress is None and before and stage in _ENDED and state == "Pending":
-        state = before["state"]
-    if stage in (Stage.RUNNING, Stage.WAITING) and not seen.connected.get(name) and state not in TAKES_PART:
-        state, reason, message = "Offline", "SiteOffline", "the site sends no heartbeats"
-    return state, reason, message
-
-
-def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[Status]) -> Iterator[Finding]:
-    stage, why = decision.stage, decision.why
-    if seen.sites is not None:
-        yield Finding("Admitted", True, "Planned", f"the plan is made for {len(seen.sites)} sites")
-    else:
-        yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
-    yield Finding("Running", stage is Stage.RUNNING and why is None, state, _explain(seen, decision))
-    yield _quorum(seen, stage, sites)
-    yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)
-    outcome = why or Problem(stage.name.capitalize(), "")
-    for final, kind, otherwise in (
-        (Stage.COMPLETED, "Completed", "NotFinished"),
-        (Stage.FAILED, "Failed", "NotFailed"),
-        (Stage.SUSPENDED, "Suspended", "NotSuspended"),
-    ):
-        if stage is final:
-            yield Finding(kind, True, outcome.reason if stage is Stage.FAILED else kind, outcome.message)
-        else:
-            yield Finding(kind, False, otherwise)
-    if (warnings := seen.notes.warnings) is not None:
-        yield Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", warnings)
-    tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in _ENDED)
-    if tracked is not None:
-        yield tracked
-
-
-def _explain(seen: Observed, decision: Decision) -> str:
-    if decision.why is not None:
-        return decision.why.message
-    if seen.progress is None:
-        return "the aggregator is starting"
-    absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent")
-    if seen.progress.state == "Waiting" and absent:
-        return f"waiting for the training programs of {absent}"
-    if seen.rounds == 0:
-        return "the sites evaluate the model"
-    return seen.progress.ended_early or f"round {seen.progress.round} of {seen.rounds}"
-
-
-def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
-    if seen.sites is None:
-        return Finding("QuorumMet", None, "Unplanned")
-    quorum, count = quorum_of(seen.spec.rounds, len(sites)), _count(sites, stage)
-    if stage is Stage.COMPLETED:
-        return Finding("QuorumMet", True, "Completed", f"every round reached its quorum of {quorum}")
-    reason = "EnoughSites" if count >= quorum else "TooFewSites"
-    return Finding("QuorumMet", count >= quorum, reason, f"{count} take part, the quorum is {quorum}")
-
-
-def _degraded(stage: Stage, why: Problem | None, sites: Sequence[Status]) -> Finding:
-    if stage not in (Stage.RUNNING, Stage.WAITING):
-        return Finding("Degraded", False, "NotRunning")
-    if why is not None:
-        return Finding("Degraded", True, why.reason, why.message)
-    problems = [(site, reason) for site in sites if (reason := _site_problem(site))]
-    if not problems:
-        return Finding("Degraded", False, "AsExpected")
-    texts = (f"{site['name']}: {site.get('reason') or site['state']} {site['message']}".strip() for site, _ in problems)
-    return Finding("Degraded", True, problems[0][1], "; ".join(texts)[:4096])
-
-
-def _site_problem(site: Mapping[str, Any]) -> str | None:
-    return None if site["state"] in _HEALTHY else str(site.get("reason") or f"Site{site['state']}")

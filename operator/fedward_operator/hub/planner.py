@@ -17,14 +17,9 @@ from fedward_operator.api.job import (
     FederatedJobSpec,
     SiteSelection,
 )
-from fedward_operator.hub.cache import (
-    Heartbeat,
-    HubCaches,
-    Owner,
-    child_manifest,
-    own,
-)
-from fedward_operator.hub.decide import PlanNotes
+from fedward_operator.hub.cache import Heartbeat, HubCaches, own
+from fedward_operator.hub.children import Owner, child_manifest
+from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import FieldError, UnresolvableError, code_of, configured, resolve, selected_sites
 from fedward_operator.hub.statistics import shared_data
 from fedward_operator.kube import kinds

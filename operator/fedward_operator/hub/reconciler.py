@@ -17,18 +17,14 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.hub import resources
 from fedward_operator.hub.aggregators import Aggregators
-from fedward_operator.hub.cache import (
-    HubCaches,
-    HubSettings,
-    Manifest,
-    Owner,
-    network_policy_hash,
-    own,
-    service_content,
-)
+from fedward_operator.hub.cache import HubCaches, network_policy_hash, own, service_content
 from fedward_operator.hub.certificates import HubAuthority
-from fedward_operator.hub.decide import Decision, Observed, Stage, build_status, decide, invalid_status
+from fedward_operator.hub.children import Manifest, Owner
+from fedward_operator.hub.decide import decide
+from fedward_operator.hub.observed import Decision, Observed, Stage
 from fedward_operator.hub.planner import Planner, PlanReference
+from fedward_operator.hub.settings import HubSettings
+from fedward_operator.hub.status import build_status, invalid_status
 from fedward_operator.hub.tracking import TrackerReconciler
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_operator.hub.cache import (
+from fedward_operator.hub.children import (
     AGGREGATOR,
     PORT,
-    HubSettings,
     Manifest,
     Owner,
     child_manifest,
@@ -15,6 +14,7 @@ from fedward_operator.hub.cache import (
     pod_labels,
     pod_selector,
 )
+from fedward_operator.hub.settings import HubSettings
 from fedward_operator.kube import kinds
 from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
 from fedward_protocol.pki import aggregator_name

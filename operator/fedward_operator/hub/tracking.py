@@ -7,19 +7,12 @@ import logging
 
 from fedward_operator import naming
 from fedward_operator.api.job import CREDENTIALS, FederatedJobSpec
-from fedward_operator.hub.cache import (
-    TRACKER,
-    HubCaches,
-    HubSettings,
-    Manifest,
-    Owner,
-    child_manifest,
-    own,
-    pod_labels,
-    pod_selector,
-)
-from fedward_operator.hub.decide import Decision, Stage, Tracker, is_tracking_settled
+from fedward_operator.hub.cache import HubCaches, own
+from fedward_operator.hub.children import TRACKER, Manifest, Owner, child_manifest, pod_labels, pod_selector
+from fedward_operator.hub.observed import Decision, Stage, Tracker
 from fedward_operator.hub.resources import METRICS_PORT, SCRAPE_ANNOTATIONS, scraper_rules
+from fedward_operator.hub.settings import HubSettings
+from fedward_operator.hub.status import is_tracking_settled
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client, UnavailableError
 from fedward_operator.pods import TMP, Problem, explain_refusal, mount, restricted_container, restricted_pod

@@ -18,10 +18,10 @@ PAGES = sorted([ROOT / "README.md", ROOT / "hack/kube/README.md", *(ROOT / "docs
 SOURCES = [
     *(
         path
-        for folder in ("hub", "site")
+        for folder in ("hub", "site", "conditions")
         for path in sorted((ROOT / "operator/fedward_operator" / folder).glob("*.py"))
     ),
-    *(ROOT / "operator/fedward_operator" / name for name in ("conditions.py", "diagnosis.py", "pods.py")),
+    *(ROOT / "operator/fedward_operator" / name for name in ("diagnosis.py", "pods.py")),
     ROOT / "cli/fedward_cli/cluster/approvals.py",
 ]
 """Modules that create conditions, refusals and findings."""

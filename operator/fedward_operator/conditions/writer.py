@@ -1,17 +1,14 @@
-"""Status conditions, and writing statuses with their Events, as `kubectl describe` shows them.
-
-The CLI imports this without the packages of the API client.
-"""
+"""Write statuses with their Events, as `kubectl describe` shows them."""
 
 from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from fedward_operator.conditions.values import find, show_time
 from fedward_operator.kube.kinds import EVENT, Kind
 
 if TYPE_CHECKING:
@@ -19,8 +16,6 @@ if TYPE_CHECKING:
     from fedward_operator.kube.informer import Cache
 
 Object = Mapping[str, Any]
-
-_LONGEST = 8192
 _MAX_MESSAGE = 1024
 _SETTLE_S = 0.4
 """How long a status waits for more changes."""
@@ -31,67 +26,6 @@ _REPORTED = ("Admitted", "Running", "Degraded", "Tracked")
 _EXPECTED = ("Completed", "Suspended", "Starting", "WaitingForSites", "WaitingForTurn")
 _IN_A_ROUND = ("Training", "Aggregating")
 """A job alternates between these in every round, which is not worth an Event."""
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """A condition without times; `holds` is None for the status Unknown."""
-
-    type: str
-    holds: bool | None
-    reason: str
-    message: str = ""
-
-    @property
-    def status(self) -> str:
-        return "Unknown" if self.holds is None else str(self.holds)
-
-
-def join(
-    before: Iterable[Mapping[str, Any]], findings: Sequence[Finding], generation: int, now: datetime
-) -> list[dict[str, Any]]:
-    """Return conditions; lastTransitionTime changes only with the status."""
-    known = {each["type"]: each for each in before}
-    joined = []
-    for finding in findings:
-        old = known.get(finding.type)
-        since = old["lastTransitionTime"] if old and old["status"] == finding.status else show_time(now)
-        joined.append(
-            {
-                "type": finding.type,
-                "status": finding.status,
-                "observedGeneration": generation,
-                "lastTransitionTime": since,
-                "reason": finding.reason,
-                "message": finding.message[:_LONGEST],
-            }
-        )
-    return joined
-
-
-def find(conditions: Iterable[Mapping[str, Any]], kind: str) -> Mapping[str, Any] | None:
-    return next((each for each in conditions if each["type"] == kind), None)
-
-
-def holds(conditions: Iterable[Mapping[str, Any]], kind: str) -> bool:
-    condition = find(conditions, kind)
-    return condition is not None and condition["status"] == "True"
-
-
-def find_outcome(conditions: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
-    """Return the condition Completed or Failed of something that has ended."""
-    ended = (each for each in conditions if each["type"] in ("Completed", "Failed") and each["status"] == "True")
-    return next(ended, None)
-
-
-def show_time(time: datetime) -> str:
-    """Format a time as Kubernetes does."""
-    return time.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-
-
-def read_time(text: str | None) -> datetime | None:
-    """Parse a time of a Kubernetes object."""
-    return datetime.fromisoformat(text) if text else None
 
 
 def needs_event(before: Object | None, after: Object) -> bool:

@@ -1,0 +1,17 @@
+"""Status conditions. The CLI imports this without the packages of the API client."""
+
+from fedward_operator.conditions.values import Finding, find, find_outcome, holds, join, read_time, show_time
+from fedward_operator.conditions.writer import Object, StatusWriter, needs_event
+
+__all__ = [
+    "Finding",
+    "Object",
+    "StatusWriter",
+    "find",
+    "find_outcome",
+    "holds",
+    "join",
+    "needs_event",
+    "read_time",
+    "show_time",
+]

@@ -1,0 +1,71 @@
+"""Build and read status conditions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Any
+
+_LONGEST = 8192
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A condition without times; `holds` is None for the status Unknown."""
+
+    type: str
+    holds: bool | None
+    reason: str
+    message: str = ""
+
+    @property
+    def status(self) -> str:
+        return "Unknown" if self.holds is None else str(self.holds)
+
+
+def join(
+    before: Iterable[Mapping[str, Any]], findings: Sequence[Finding], generation: int, now: datetime
+) -> list[dict[str, Any]]:
+    """Return conditions; lastTransitionTime changes only with the status."""
+    known = {each["type"]: each for each in before}
+    joined = []
+    for finding in findings:
+        old = known.get(finding.type)
+        since = old["lastTransitionTime"] if old and old["status"] == finding.status else show_time(now)
+        joined.append(
+            {
+                "type": finding.type,
+                "status": finding.status,
+                "observedGeneration": generation,
+                "lastTransitionTime": since,
+                "reason": finding.reason,
+                "message": finding.message[:_LONGEST],
+            }
+        )
+    return joined
+
+
+def find(conditions: Iterable[Mapping[str, Any]], kind: str) -> Mapping[str, Any] | None:
+    return next((each for each in conditions if each["type"] == kind), None)
+
+
+def holds(conditions: Iterable[Mapping[str, Any]], kind: str) -> bool:
+    condition = find(conditions, kind)
+    return condition is not None and condition["status"] == "True"
+
+
+def find_outcome(conditions: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+    """Return the condition Completed or Failed of something that has ended."""
+    ended = (each for each in conditions if each["type"] in ("Completed", "Failed") and each["status"] == "True")
+    return next(ended, None)
+
+
+def show_time(time: datetime) -> str:
+    """Format a time as Kubernetes does."""
+    return time.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def read_time(text: str | None) -> datetime | None:
+    """Parse a time of a Kubernetes object."""
+    return datetime.fromisoformat(text) if text else None

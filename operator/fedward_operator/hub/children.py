@@ -1,0 +1,63 @@
+"""Owner, labels and metadata of the objects that belong to a FederatedJob."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from fedward_operator import naming
+from fedward_operator.kube import kinds
+from fedward_operator.kube.informer import Key
+from fedward_operator.kube.kinds import Kind
+
+PORT = 8443
+AGGREGATOR = "aggregator"
+TRACKER = "tracker"
+"""Components of a job's pods."""
+
+Manifest = dict[str, Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """A FederatedJob that owns other objects."""
+
+    namespace: str
+    name: str
+    uid: str
+
+    @property
+    def key(self) -> Key:
+        return self.namespace, self.name
+
+    @property
+    def metadata(self) -> Manifest:
+        return {"namespace": self.namespace, "name": self.name, "uid": self.uid}
+
+
+def owner_labels(owner: Owner) -> dict[str, str]:
+    return {
+        naming.LABEL_JOB: owner.name,
+        naming.LABEL_NAMESPACE: owner.namespace,
+        naming.LABEL_UID: owner.uid,
+    }
+
+
+def child_manifest(kind: Kind, owner: Owner, name: str, **content: Any) -> Manifest:
+    """Return the manifest of an object that is garbage-collected with its job."""
+    reference = kinds.FEDERATED_JOB.owner_reference(owner.name, owner.uid) | {"blockOwnerDeletion": True}
+    metadata = {
+        "namespace": owner.namespace,
+        "name": name,
+        "labels": owner_labels(owner),
+        "ownerReferences": [reference],
+    }
+    return kind.manifest(metadata, **content)
+
+
+def pod_selector(owner: Owner, component: str) -> dict[str, str]:
+    return {naming.LABEL_COMPONENT: component, naming.LABEL_UID: owner.uid}
+
+
+def pod_labels(owner: Owner, component: str, attempt: int) -> dict[str, str]:
+    return {**owner_labels(owner), naming.LABEL_COMPONENT: component, naming.LABEL_ATTEMPT: str(attempt)}

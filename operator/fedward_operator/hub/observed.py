@@ -1,0 +1,125 @@
+"""What is known about a FederatedJob, and what can be decided about it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import Enum
+from typing import Any
+
+from fedward_operator.api.job import (
+    FederatedJobSpec,
+)
+from fedward_operator.conditions import find
+from fedward_operator.hub.cache import HubSiteJobView
+from fedward_operator.pods import JobView, PodView, Problem
+from fedward_protocol.wire import federation_pb2 as pb
+
+Status = dict[str, Any]
+
+
+class Stage(Enum):
+    """Which of a job's objects exist."""
+
+    UNPLANNED = "none"
+    WAITING = "only the plan"
+    RUNNING = "all of them"
+    SUSPENDED = "no aggregator, and suspended trainers"
+    COMPLETED = "what is left"
+    FAILED = "what is left, and suspended trainers"
+
+
+ENDED = (Stage.COMPLETED, Stage.FAILED)
+
+
+@dataclass(frozen=True, slots=True)
+class Tracker:
+    """The Job that logs a FederatedJob to MLflow once it has ended.
+
+    Attributes:
+        offered: whether this hub creates trackers.
+    """
+
+    offered: bool = False
+    job: JobView | None = None
+    refused: Problem | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PlanNotes:
+    """What a job's status shows about its plan.
+
+    Attributes:
+        choices: of `model.auto`.
+        warnings: about the sites' data when the plan was made; None if no site shared any statistics.
+    """
+
+    rounds: int
+    choices: Sequence[Mapping[str, str]]
+    warnings: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The state of a job and its objects.
+
+    Attributes:
+        sites: the sites in the plan; None while there is no plan.
+        unplanned: why there is no plan.
+        aggregator, pods: the aggregator's Job of the current attempt, and its pods.
+        not_created: why Kubernetes could not create a pod of it.
+        progress: as the aggregator reports it.
+        refused: why the last write failed.
+        new_notes: about a plan that the status does not have yet.
+    """
+
+    spec: FederatedJobSpec
+    generation: int
+    status: Mapping[str, Any]
+    now: datetime
+    sites: Sequence[str] | None = None
+    unplanned: Problem | None = None
+    connected: Mapping[str, bool] = field(default_factory=dict)
+    revoked: frozenset[str] = frozenset()
+    site_jobs: Mapping[str, HubSiteJobView] = field(default_factory=dict)
+    aggregator: JobView | None = None
+    pods: Sequence[PodView] = ()
+    not_created: str | None = None
+    progress: pb.JobStatus | None = None
+    refused: Problem | None = None
+    tracker: Tracker = Tracker()
+    new_notes: PlanNotes | None = None
+
+    @property
+    def notes(self) -> PlanNotes:
+        checked = find(self.status.get("conditions") or (), "DatasetsValid")
+        warnings = checked.get("message", "") if checked else None
+        return self.new_notes or PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings)
+
+    @property
+    def rounds(self) -> int:
+        """The number of rounds; 0 until `model.auto` has chosen it."""
+        if self.spec.rounds.count is not None:
+            return self.spec.rounds.count
+        return self.notes.rounds if self.sites is not None else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """What to do with a job.
+
+    Attributes:
+        attempt: rises each time the job starts from its checkpoint.
+        why: what keeps the job from running, or how it ended.
+        stops_trainers: suspend the trainers that have not ended with the job.
+        expired: delete the job.
+        again_s: when to decide again if nothing changes before.
+    """
+
+    stage: Stage
+    attempt: int
+    why: Problem | None = None
+    stops_trainers: bool = False
+    expired: bool = False
+    again_s: float | None = None

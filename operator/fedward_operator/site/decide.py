@@ -1,0 +1,133 @@
+"""Decide what a SiteJob needs next. Nothing here reads or writes anything."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from enum import Enum
+from typing import Any
+
+from fedward_operator import conditions
+from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.pods import JobView, PodView, Problem, diagnose
+from fedward_operator.site.admission import (
+    Admitted,
+    Pending,
+    Rejected,
+    Verdict,
+)
+from fedward_protocol.reasons import Reason
+
+RETRY_REFUSED_S = 30.0
+_REPLACE_AFTER = timedelta(minutes=1)
+_EVICTIONS_WITHIN = timedelta(days=1)
+
+
+class SiteJobStage(Enum):
+    """State of a SiteJob; only in RUNNING it has a trainer."""
+
+    REFUSED = "rejected by the policy"
+    WAITING = "not admitted yet"
+    SUSPENDED = "suspended by the hub"
+    RUNNING = "running"
+    COMPLETED = "completed"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class ObservedSiteJob:
+    """A SiteJob and what is known about it.
+
+    Attributes:
+        is_selected: the policy's concurrency allows it to run now.
+        trainer: Job of the current attempt.
+        not_created: why Kubernetes created no pod for it.
+        refused: why the API server refused an object.
+    """
+
+    spec: SiteJobSpec
+    generation: int
+    status: Mapping[str, Any]
+    verdict: Verdict
+    is_selected: bool
+    trainer: JobView | None
+    pods: Sequence[PodView]
+    not_created: str | None
+    refused: Problem | None
+    now: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class SiteJobDecision:
+    """The stage of a SiteJob, its reason, and when to decide again."""
+
+    stage: SiteJobStage
+    reason: Problem | None
+    again_s: float | None = None
+    replaces_trainer: bool = False
+
+
+def decide(seen: ObservedSiteJob) -> SiteJobDecision:
+    if (ended := _ended(seen)) is not None:
+        return ended
+    if seen.spec.suspend:
+        return SiteJobDecision(SiteJobStage.SUSPENDED, Problem("Suspended", "the hub has suspended the job"))
+    match seen.verdict:
+        case Rejected(reason, message):
+            return SiteJobDecision(SiteJobStage.REFUSED, Problem(reason, message))
+        case Pending(reason, message, seconds):
+            return SiteJobDecision(SiteJobStage.WAITING, Problem(reason, message), seconds)
+        case Admitted(seconds=seconds):
+            if not seen.is_selected:
+                return SiteJobDecision(
+                    SiteJobStage.WAITING, Problem("WaitingForTurn", "other jobs are running"), RETRY_REFUSED_S
+                )
+            return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
+
+
+def find_outcome(status: Mapping[str, Any], attempt: int) -> Mapping[str, Any] | None:
+    """Return the condition Completed or Failed if this attempt has ended."""
+    return conditions.find_outcome(status.get("conditions") or ()) if status.get("attempt") == attempt else None
+
+
+def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
+    if (outcome := find_outcome(seen.status, seen.spec.attempt)) is not None:
+        return SiteJobDecision(
+            SiteJobStage[outcome["type"].upper()], Problem(outcome["reason"], outcome.get("message", ""))
+        )
+    job = seen.trainer
+    if job is None or job.deleting:
+        return None
+    if job.complete:
+        return SiteJobDecision(SiteJobStage.COMPLETED, Problem("Completed", "the trainer has finished"))
+    pods = [pod for pod in seen.pods if pod.controller == job.uid]
+    if job.failed is None:
+        return _evicted_too_often(seen, pods)
+    lost = sum(pod.lost_with_node for pod in pods)
+    if job.failed[0] == "BackoffLimitExceeded" and lost and job.failures - lost <= seen.spec.backoff_limit:
+        return _replace(job, seen.now)
+    problem = diagnose(seen.pods, seen.not_created)
+    reason, message = job.failed
+    if reason == "PodFailurePolicy":
+        reason = problem.reason if problem and problem.reason in tuple(Reason) else "TrainerRefused"
+    return SiteJobDecision(
+        SiteJobStage.FAILED, Problem(reason or "BackoffLimitExceeded", problem.message if problem else message)
+    )
+
+
+def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJobDecision | None:
+    """Fail a trainer that keeps exhausting its node; a podFailurePolicy cannot tell that from a drained node."""
+    since = conditions.show_time(seen.now - _EVICTIONS_WITHIN)
+    evictions = sum(pod.exhausted_node and pod.created >= since for pod in pods)
+    if evictions <= max(seen.spec.backoff_limit, 1):
+        return None
+    text = f"the trainer's node ran out of memory or disk {evictions} times in a day; set resources.memory in the job"
+    return SiteJobDecision(SiteJobStage.FAILED, Problem("EvictedTooOften", text))
+
+
+def _replace(job: JobView, now: datetime) -> SiteJobDecision:
+    """Replace a Job whose retries its node used up, at most once a minute."""
+    why = Problem("NodeRestarted", "the trainer's node restarted or did not admit it; a new trainer follows")
+    left_s = ((conditions.read_time(job.created) or now) + _REPLACE_AFTER - now).total_seconds()
+    return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)

@@ -1,0 +1,68 @@
+"""Build the status of a SiteJob at a hospital."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from fedward_operator import conditions
+from fedward_operator.api.job import SiteJobStatus
+from fedward_operator.conditions import Finding
+from fedward_operator.pods import Problem
+from fedward_operator.site.admission import (
+    Admitted,
+    Pending,
+    Rejected,
+)
+from fedward_operator.site.decide import ObservedSiteJob, SiteJobDecision, SiteJobStage
+from fedward_protocol.job_token import Approval
+
+
+def build_status(
+    seen: ObservedSiteJob, decision: SiteJobDecision, approval_digest: str, approval: Approval | None
+) -> dict[str, Any]:
+    before, reason = seen.status, decision.reason
+    started = before.get("startedAt") if before.get("attempt") == seen.spec.attempt else None
+    if decision.stage is SiteJobStage.RUNNING and started is None:
+        started = conditions.show_time(seen.now)
+    findings = tuple(_conditions(seen, decision))
+    document = {
+        "observedGeneration": seen.generation,
+        "attempt": seen.spec.attempt,
+        "state": _state(seen, decision),
+        "message": reason.message[:2048] if reason else "",
+        "approvalDigest": approval_digest,
+        "approval": approval,
+        "approvedDigest": approval_digest if approval else None,
+        "startedAt": started,
+        "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
+    }
+    status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
+    return status.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+
+def _state(seen: ObservedSiteJob, decision: SiteJobDecision) -> str:
+    if decision.stage is not SiteJobStage.RUNNING:
+        return decision.stage.name.capitalize()
+    if decision.reason is not None:
+        return decision.reason.reason
+    # A pod that has succeeded counts until its Job is complete, a moment later.
+    is_training = any((pod.ready or pod.phase == "Succeeded") and not pod.deleting for pod in seen.pods)
+    return "Training" if is_training else "Starting"
+
+
+def _conditions(seen: ObservedSiteJob, decision: SiteJobDecision) -> Iterator[Finding]:
+    match seen.verdict:
+        case Rejected(reason, message):
+            yield Finding("Admitted", False, reason, message)
+        case Pending(reason, message):
+            yield Finding("Admitted", None, reason, message)
+        case Admitted():
+            yield Finding("Admitted", True, "PolicyAllows")
+    stage, why = decision.stage, decision.reason or Problem(_state(seen, decision), "")
+    yield Finding("Running", stage is SiteJobStage.RUNNING and decision.reason is None, why.reason, why.message)
+    for final, kind, otherwise in (
+        (SiteJobStage.COMPLETED, "Completed", "NotFinished"),
+        (SiteJobStage.FAILED, "Failed", "NotFailed"),
+    ):
+        yield Finding(kind, True, why.reason, why.message) if stage is final else Finding(kind, False, otherwise)
