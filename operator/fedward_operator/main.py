@@ -56,7 +56,8 @@ async def run_check(options: argparse.Namespace) -> int:
 
 
 async def run(options: argparse.Namespace) -> None:
-    is_hub, site = options.role == "hub", None if options.role == "hub" else options.site
+    is_hub = options.role == "hub"
+    site = None if is_hub else options.site
     logs.bind(role=options.role, **({} if is_hub else {"site": options.site}))
     metrics = Metrics(options.role, site)
     lease = "fedward-hub" if is_hub else "fedward-site-operator"

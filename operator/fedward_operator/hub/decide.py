@@ -101,18 +101,32 @@ def _ended(seen: Observed, job: JobView) -> Decision:
 
 def _finished(seen: Observed, stage: Stage, why: Problem) -> Decision:
     """Keep a finished job for its time to live, and until it is logged."""
-    finished, ttl_s = conditions.read_time(seen.status.get("completionTime")), seen.spec.ttl_seconds_after_finished
+    finished = conditions.read_time(seen.status.get("completionTime"))
     age_s = (seen.now - finished).total_seconds() if finished else 0.0
-    stops_trainers, expired, waits_s = age_s >= _TRAINERS_END_S, False, []
+    timers_s = []
+
+    stops_trainers = age_s >= _TRAINERS_END_S
     if stage is Stage.COMPLETED and not stops_trainers:
-        waits_s.append(_TRAINERS_END_S - age_s)
+        timers_s.append(_TRAINERS_END_S - age_s)
+
+    expired = False
+    ttl_s = seen.spec.ttl_seconds_after_finished
     if finished and ttl_s is not None:
-        left = ttl_s - age_s
-        is_logging = seen.spec.tracking and seen.tracker.offered and not is_tracking_settled(seen.status)
-        expired = left <= 0 and not (is_logging and left > -_MAX_LOGGING_S)
-        waits_s.append(left if left > 0 or expired else _RETRY_EXPIRY_S)
-    attempt, again_s = seen.status.get("attempt", 0), min(waits_s, default=None)
+        left_s = ttl_s - age_s
+        if left_s <= 0 and _waits_for_tracker(seen, overdue_s=-left_s):
+            timers_s.append(_RETRY_EXPIRY_S)
+        else:
+            expired = left_s <= 0
+            timers_s.append(left_s)
+
+    attempt = seen.status.get("attempt", 0)
+    again_s = min(timers_s, default=None)
     return Decision(stage, attempt, why, stops_trainers=stops_trainers, expired=expired, again_s=again_s)
+
+
+def _waits_for_tracker(seen: Observed, overdue_s: float) -> bool:
+    is_tracked = seen.spec.tracking is not None and seen.tracker.offered
+    return is_tracked and not is_tracking_settled(seen.status) and overdue_s < _MAX_LOGGING_S
 
 
 def _missing_sites(seen: Observed) -> Problem | None:

@@ -127,7 +127,9 @@ class Client:
         """Server-side apply; without `force`, a field that somebody else manages is a conflict."""
         metadata = manifest["metadata"]
         return await self._send(
-            *("apply", "PATCH", kind.path(metadata.get("namespace"), metadata["name"], subresource)),
+            "apply",
+            "PATCH",
+            kind.path(metadata.get("namespace"), metadata["name"], subresource),
             query={"fieldManager": self.manager, "force": str(force).lower()},
             body=manifest,
             content_type="application/apply-patch+yaml",
@@ -207,7 +209,9 @@ class Client:
         accept = _METADATA if kind.metadata_only else "application/json"
         with self._translated_errors("watch", kind.plural):
             response = await self._request(
-                *("watch", "GET", kind.path(namespace)),
+                "watch",
+                "GET",
+                kind.path(namespace),
                 query={**selector, **query, "resourceVersion": version},
                 accept=accept,
                 limits=_WATCH_TIMEOUT,

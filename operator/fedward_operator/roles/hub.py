@@ -38,7 +38,12 @@ def add_controllers(options: argparse.Namespace, manager: Manager, metrics: Metr
             sites.queue.add(name)
 
     authority = HubAuthority(
-        *(client, settings.federation, settings.namespace, options.authority_secret, queue_all, now),
+        client,
+        settings.federation,
+        settings.namespace,
+        options.authority_secret,
+        queue_all,
+        now,
         create=options.make_authority,
     )
     aggregators = Aggregators(
