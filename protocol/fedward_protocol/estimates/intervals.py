@@ -1,0 +1,44 @@
+"""What all 95 % intervals share. Plain Python: the images of gateway, aggregator and tracker have no SciPy."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+Z = 1.959963984540054
+"""The 97.5th percentile of the normal distribution."""
+
+_FIRST_T_QUANTILES = (12.706205, 4.302653, 3.182446, 2.776445)
+
+
+@dataclass(frozen=True, slots=True)
+class Estimate:
+    """A value with its 95 % confidence interval; `low` and `high` are None if the data allow none."""
+
+    value: float
+    low: float | None = None
+    high: float | None = None
+
+
+def t_quantile(degrees: int) -> float:
+    """Return the 97.5th percentile of Student's t, to three decimals (Cornish-Fisher expansion)."""
+    if degrees <= len(_FIRST_T_QUANTILES):
+        return _FIRST_T_QUANTILES[degrees - 1]
+    terms = (
+        Z,
+        (Z**3 + Z) / 4,
+        (5 * Z**5 + 16 * Z**3 + 3 * Z) / 96,
+        (3 * Z**7 + 19 * Z**5 + 17 * Z**3 - 15 * Z) / 384,
+        (79 * Z**9 + 776 * Z**7 + 1482 * Z**5 - 1920 * Z**3 - 945 * Z) / 92160,
+    )
+    return sum(term / float(degrees) ** power for power, term in enumerate(terms))
+
+
+def wilson_interval(share: float, count: float) -> Estimate:
+    """Return Wilson's interval of a proportion among `count` independent observations."""
+    weight = Z**2 / count
+    centre = (share + weight / 2) / (1 + weight)
+    radius = math.sqrt(weight * share * (1 - share) + weight**2 / 4) / (1 + weight)
+    low = centre - radius if share > 0 else 0.0
+    high = centre + radius if share < 1 else 1.0
+    return Estimate(share, low, high)
