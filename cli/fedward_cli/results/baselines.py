@@ -1,0 +1,33 @@
+"""Models to compare a local run with: `baselines.json`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_cli.results.metrics import Metrics
+from fedward_cli.results.records import (
+    BASELINES,
+    Duration,
+    Record,
+    parse,
+)
+
+
+class BaselineRun(Record):
+    """A model trained without a federation, evaluated on each site's validation cases."""
+
+    sites: dict[str, Metrics]
+    seconds: Duration = 0.0
+
+
+class Baselines(Record):
+    """`baselines.json`: models trained on one site alone, by its name, and on the data of all sites."""
+
+    local: dict[str, BaselineRun] = {}
+    central: BaselineRun | None = None
+
+
+def read_baselines(out: Path) -> Baselines | None:
+    """Read `baselines.json`, if it exists."""
+    path = out / BASELINES
+    return parse(Baselines, path.read_bytes(), str(path)) if path.exists() else None

@@ -1,0 +1,56 @@
+"""What was found and chosen before training: `warnings.json` and `configuration.json`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.results.records import (
+    CONFIGURATION,
+    WARNINGS,
+    Record,
+    parse,
+)
+
+
+class DataWarning(Record):
+    """A problem of a site's data, or a difference between sites. It names no case, because reports are passed on."""
+
+    code: str
+    sites: tuple[str, ...]
+    message: str
+    remedy: str = ""
+
+
+class Warnings(Record):
+    """`warnings.json`."""
+
+    warnings: tuple[DataWarning, ...] = ()
+
+
+class Choice(Record):
+    """A field of the job's spec that was set automatically."""
+
+    field: str
+    value: Any
+    reason: str
+
+
+class Configuration(Record):
+    """`configuration.json`: the spec of an automatic job as the user gave it, and as it was completed."""
+
+    given: dict[str, Any]
+    spec: dict[str, Any]
+    choices: tuple[Choice, ...]
+
+
+def read_warnings(out: Path) -> tuple[DataWarning, ...]:
+    """Read `warnings.json`, if it exists."""
+    path = out / WARNINGS
+    return parse(Warnings, path.read_bytes(), str(path)).warnings if path.exists() else ()
+
+
+def read_configuration(out: Path) -> Configuration | None:
+    """Read `configuration.json`; only automatic runs have one."""
+    path = out / CONFIGURATION
+    return parse(Configuration, path.read_bytes(), str(path)) if path.exists() else None

@@ -1,0 +1,138 @@
+"""The outcome of a run: `result.json`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from fedward_cli.errors import InputError
+from fedward_cli.results.metrics import Metrics
+from fedward_cli.results.records import (
+    RESULT,
+    Amount,
+    AttemptNumber,
+    Count,
+    Duration,
+    Moment,
+    Number,
+    Record,
+    Value,
+    parse,
+)
+
+
+class Problem(Record):
+    """A refusal or a failure; `reason` is a code of fedward_protocol.reasons."""
+
+    reason: str
+    detail: str = ""
+    site: str | None = None
+    round: Number | None = None
+    count: Annotated[int, Field(ge=1)] = 1
+
+
+class SiteResult(Record):
+    """One site's part in a run; the metrics are those of the delivered model."""
+
+    name: str
+    state: str = ""
+    training_cases: Count = 0
+    validation_cases: Count = 0
+    skipped_cases: Count = 0
+    rounds: Number = 0
+    """Rounds in which its update was counted."""
+    metrics: Metrics = {}
+    nbytes_up: Count = 0
+    nbytes_down: Count = 0
+    refusals: Count = 0
+    spent_epsilon: Amount = 0.0
+    delta: Amount = 0.0
+    meaningful: bool = False
+
+
+class ModelRecord(Record):
+    """The delivered model; `round` is the number of rounds aggregated into it."""
+
+    round: Number
+    digest: str
+    """SHA-256 of the safetensors file, hexadecimal."""
+    nbytes: Count = 0
+    parameters: Count = 0
+
+
+class Network(Record):
+    """What was trained, from the plan."""
+
+    name: str = ""
+    local_epochs: Count = 0
+    modalities: tuple[str, ...] = ()
+    aggregation: str = ""
+    is_secure: bool = False
+    """Whether the hub could read only the sum of the updates."""
+    filters: tuple[str, ...] = ()
+    patient_privacy: str = ""
+    """Differential privacy of each patient that the built-in program was asked for."""
+
+
+class Segmentation(Record):
+    """What the built-in task segments."""
+
+    regions: tuple[str, ...]
+    is_brats: bool = False
+    """Whether these are the regions of BraTS, scored by its convention."""
+    dimensions: Literal[2, 3] = 3
+
+
+class Result(Record):
+    """`result.json`."""
+
+    schema_version: int = 1
+    state: Literal["Running", "Completed", "Failed", "Stopped"]
+    name: str
+    namespace: str = ""
+    federation: str = ""
+    network: Network | None = None
+    segmentation: Segmentation | None = None
+    seed: Count = 0
+    attempt: AttemptNumber = 1
+    fetched: bool = False
+    """Whether the job ran on a cluster."""
+    software: str = ""
+    plan_digest: str = ""
+    started_at: Moment
+    finished_at: Moment | None = None
+    rounds_planned: Number
+    rounds_done: Number = 0
+    ended_early: str = ""
+    """Why training ended before its last round."""
+    metric: str = ""
+    """The metric that chooses the best model."""
+    direction: Literal["maximize", "minimize"] = "maximize"
+    model: ModelRecord | None = None
+    metrics: dict[str, Value] = {}
+    """Means over sites, of the delivered model."""
+    sites: tuple[SiteResult, ...] = ()
+    nbytes_up: Count = 0
+    nbytes_down: Count = 0
+    aggregate_seconds: Duration = 0.0
+    failure: Problem | None = None
+    problems: tuple[Problem, ...] = ()
+
+    def minimizes(self, metric: str) -> bool:
+        """Return whether lower values of a metric are better."""
+        return metric == self.metric and self.direction == "minimize"
+
+    @property
+    def seconds(self) -> float | None:
+        """The duration of the run; None while it runs."""
+        return (self.finished_at - self.started_at).total_seconds() if self.finished_at else None
+
+
+def read_result(out: Path) -> Result:
+    """Read `result.json`; raises FileNotFoundError, or InputError if it is damaged."""
+    result = parse(Result, (out / RESULT).read_bytes(), str(out / RESULT))
+    if result.schema_version > 1:
+        raise InputError(f"{out / RESULT}: a newer release wrote it (version {result.schema_version}); upgrade Fedward")
+    return result

@@ -1,0 +1,89 @@
+"""The history of a run: `metrics.jsonl` and `rounds.jsonl`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_cli.results.metrics import Metrics
+from fedward_cli.results.records import (
+    METRICS,
+    ROUNDS,
+    Amount,
+    AttemptNumber,
+    Count,
+    Duration,
+    Number,
+    Record,
+    UnixTime,
+    Value,
+    read_lines,
+)
+from fedward_protocol.plan import Name
+
+
+class Release(Record):
+    """What a gateway did to an update; epsilon and delta are those of this update, `spent_epsilon` of the data set."""
+
+    filters: tuple[str, ...] = ()
+    epsilon: Amount = 0.0
+    delta: Amount = 0.0
+    spent_epsilon: Amount = 0.0
+    meaningful: bool = False
+    """Whether epsilon is small enough to protect anyone."""
+    nbytes_in: Count = 0
+
+
+class Seconds(Record):
+    """How a site spent a round; `wait` is from the receipt of its update to the end of the round."""
+
+    fetch: Duration = 0.0
+    evaluate: Duration = 0.0
+    train: Duration = 0.0
+    filter: Duration = 0.0
+    submit: Duration = 0.0
+    wait: Duration = 0.0
+
+
+class RoundRecord(Record):
+    """A line of `metrics.jsonl`: one site's part in a round, or (without samples) its evaluation of the last model."""
+
+    attempt: AttemptNumber = 1
+    round: Number
+    site: Name
+    samples: Count = 0
+    weight: Amount = 0.0
+    """Share in the aggregate, 0 to 1."""
+    metrics: Metrics = {}
+    """On the site's validation cases, of the model of `evaluated_round`."""
+    evaluated_round: Number = 0
+    train_loss: Value | None = None
+    steps: Count = 0
+    nbytes_up: Count = 0
+    nbytes_down: Count = 0
+    seconds: Seconds = Seconds()
+    release: Release | None = None
+    received_at: UnixTime | None = None
+
+
+class ClosedRound(Record):
+    """A line of `rounds.jsonl`, written after the sites' lines in `metrics.jsonl`."""
+
+    round: Number
+    sites: tuple[Name, ...] = ()
+    """Those whose updates were counted."""
+    missing: tuple[Name, ...] = ()
+    opened_at: UnixTime
+    closed_at: UnixTime
+    wait_seconds: Duration = 0.0
+    """From the first update to the last."""
+    aggregate_seconds: Duration = 0.0
+
+
+def read_rounds(out: Path) -> tuple[RoundRecord, ...]:
+    """Read `metrics.jsonl`, if it exists, without a last line that a crash cut off."""
+    return read_lines(RoundRecord, out / METRICS)
+
+
+def read_closed(out: Path) -> tuple[ClosedRound, ...]:
+    """Read `rounds.jsonl`, if it exists, without a last line that a crash cut off."""
+    return read_lines(ClosedRound, out / ROUNDS)
