@@ -1,4 +1,4 @@
-"""Dice and the 95 % Hausdorff distance of a case."""
+"""Dice, surface Dice and the 95 % Hausdorff distance of a case."""
 
 from __future__ import annotations
 
@@ -25,7 +25,11 @@ def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence
 
 
 def score_regions(
-    names: Sequence[str], masks: Iterable[tuple[str, Mask, Mask]], spacing: Sequence[float], most: int = MOST_METRICS
+    names: Sequence[str],
+    masks: Iterable[tuple[str, Mask, Mask]],
+    spacing: Sequence[float],
+    most: int = MOST_METRICS,
+    tolerance_mm: float | None = None,
 ) -> dict[str, float]:
     """Score one case.
 
@@ -37,6 +41,7 @@ def score_regions(
         masks: name, truth and prediction (X, Y, Z) of each region to score.
         spacing: millimetres between voxels.
         most: the number of metrics that the job allows.
+        tolerance_mm: adds `surface_dice` and `surface_dice_<region>` at this tolerance.
 
     Returns:
         The means `dice` and `hd95`, and each region's `dice_<region>` and `hd95_<region>` as far as `most` suffices for
@@ -47,26 +52,34 @@ def score_regions(
     scores: dict[str, float] = {}
     overlaps: dict[str, float] = {}
     distances: dict[str, float] = {}
+    agreements: dict[str, float] = {}
     for name, truth, prediction in masks:
         if is_brats or truth.any() or prediction.any():
             overlaps[name] = dice(truth, prediction)
-            distances[name] = hd95(truth, prediction, spacing)
+            surfaces = _Surfaces(truth, prediction, spacing)
+            distances[name] = surfaces.hd95()
+            agreements[name] = surfaces.share_within(tolerance_mm or 0.0)
         if name == "et" and truth.any():
             scores["dice_et_present"] = overlaps[name]
     if not overlaps:
         return {}
-    for metric, values in (("dice", overlaps), ("hd95", distances)):
+    for metric, values in (("dice", overlaps), ("hd95", distances), ("surface_dice", agreements)):
         scores[metric] = float(np.mean(list(values.values())))
         scores |= {f"{metric}_{name}": value for name, value in values.items()}
-    return {name: scores[name] for name in metric_names(names, most) if name in scores}
+    wanted = metric_names(names, most, with_surface_dice=tolerance_mm is not None)
+    return {name: scores[name] for name in wanted if name in scores}
 
 
-def metric_names(regions: Sequence[str], most: int = MOST_METRICS) -> list[str]:
+def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
     """Return the metrics that a case can have, in a job that allows `most`."""
     names = ["dice", "hd95", "dice_et_present"] if "et" in regions else ["dice", "hd95"]
     for metric in ("dice", "hd95"):
         if len(names) + len(regions) <= most:
             names += [f"{metric}_{region}" for region in regions]
+    if with_surface_dice:
+        for more in (["surface_dice"], [f"surface_dice_{region}" for region in regions]):
+            if len(names) + len(more) <= most:
+                names += more
     return names
 
 
@@ -81,16 +94,42 @@ def hd95(truth: Mask, prediction: Mask, spacing: Sequence[float]) -> float:
 
     0 if both are empty, `MISSED_MM` if one is (Bakas et al., 2018).
     """
-    if truth.ndim == 3 and truth.shape[2] == 1:  # as a volume, a 2D image would be all surface
-        return hd95(truth[..., 0], prediction[..., 0], spacing[:2])
-    box = bounding_box(truth | prediction)
-    if box is None:
-        return 0.0
-    if not truth.any() or not prediction.any():
-        return max(MISSED_MM, float(np.linalg.norm(np.multiply(truth.shape, spacing))))
-    truth = truth[box]
-    prediction = prediction[box]
-    # Neighbours among surface points take far less time than the distance transform of MONAI's metric.
-    one, other = (np.argwhere(mask & ~binary_erosion(mask)) * np.asarray(spacing) for mask in (truth, prediction))
-    distances = cKDTree(other).query(one)[0], cKDTree(one).query(other)[0]
-    return float(max(np.percentile(each, 95) for each in distances))
+    return _Surfaces(truth, prediction, spacing).hd95()
+
+
+def surface_dice(truth: Mask, prediction: Mask, spacing: Sequence[float], tolerance_mm: float) -> float:
+    """Return the share of both surfaces' voxels that lie within a tolerance of the other surface, as MONAI does.
+
+    1 if both are empty, 0 if one is.
+    """
+    return _Surfaces(truth, prediction, spacing).share_within(tolerance_mm)
+
+
+class _Surfaces:
+    """The distances from each surface voxel of two masks to the other mask's surface."""
+
+    def __init__(self, truth: Mask, prediction: Mask, spacing: Sequence[float]) -> None:
+        if truth.ndim == 3 and truth.shape[2] == 1:  # as a volume, a 2D image would be all surface
+            truth = truth[..., 0]
+            prediction = prediction[..., 0]
+            spacing = spacing[:2]
+        box = bounding_box(truth | prediction)
+        self._are_empty = box is None
+        self._diagonal = float(np.linalg.norm(np.multiply(truth.shape, spacing)))
+        self._distances: list[NDArray[np.float64]] = []
+        if box is not None and truth.any() and prediction.any():
+            masks = (truth[box], prediction[box])
+            # Neighbours among surface points take far less time than the distance transform of MONAI's metric.
+            one, other = (np.argwhere(mask & ~binary_erosion(mask)) * np.asarray(spacing) for mask in masks)
+            self._distances = [cKDTree(other).query(one)[0], cKDTree(one).query(other)[0]]
+
+    def hd95(self) -> float:
+        if not self._distances:
+            return 0.0 if self._are_empty else max(MISSED_MM, self._diagonal)
+        return float(max(np.percentile(each, 95) for each in self._distances))
+
+    def share_within(self, tolerance_mm: float) -> float:
+        if not self._distances:
+            return float(self._are_empty)
+        # Headers round spacings: at 1.0000001 mm a neighbouring voxel is still within 1 mm.
+        return float(np.mean(np.concatenate(self._distances) <= tolerance_mm * 1.0001))
