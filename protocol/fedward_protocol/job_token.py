@@ -56,6 +56,21 @@ class PatientBudget(Frozen):
     delta: Annotated[float, Field(gt=0, lt=1, description="Total δ of all jobs")] = 1e-4
 
 
+class EvaluationLimits(Frozen):
+    """What an evaluation may release."""
+
+    max_metrics: int | None = Field(
+        None,
+        ge=0,
+        description="Metrics that leave with one evaluation; a job with a higher evaluation.maxMetrics is rejected",
+    )
+    max_classes: int | None = Field(
+        None, ge=0, description="A classifier with more classes releases no histograms; 0 withholds all"
+    )
+    intervals: bool = Field(True, description="Release the sums over patients that confidence intervals need")
+    train_alone: bool = Field(True, description="Admit jobs with evaluation.trainAlone")
+
+
 class Approval(Frozen):
     """Who approved a job at the hospital, and when."""
 
@@ -97,6 +112,7 @@ class JobToken(Frozen):
     patient_budget: PatientBudget | None = Field(None, exclude_if=lambda value: value is None)
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
     """No metric, count or update from fewer cases leaves."""
+    evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """What the gateway passes on of the trainer's throughput."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)

@@ -24,7 +24,7 @@ from fedward_operator.api.common import (
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
 from fedward_protocol.inspection import Count, Problem
-from fedward_protocol.job_token import Export, PatientBudget
+from fedward_protocol.job_token import EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name
 from fedward_protocol.statistics import Statistics
 
@@ -114,6 +114,10 @@ class Privacy(Resource):
         ge=0,
         description="No metric, loss or count of fewer cases leaves, and a dataset with fewer training cases takes no "
         "part. With training.differentialPrivacy these are patients",
+    )
+    evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
+    log_cases: int | None = Field(
+        None, ge=0, description="At a job's end the trainer logs so many of the worst cases, with their names"
     )
 
 

@@ -59,6 +59,13 @@ class Data(Frozen):
     validation_fraction: Annotated[float, Field(gt=0, lt=1, description="Share of patients held out at each site")] = (
         0.2
     )
+    test_fraction: (
+        Annotated[
+            float,
+            Field(gt=0, lt=1, description="Share of patients at each site on which only the delivered model is scored"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     unreadable_cases: Annotated[
         Literal["skip", "stop"],
         Field(description="Whether a case that cannot be read is left out and counted, or stops the site"),

@@ -17,7 +17,7 @@ from pydantic import (
 from fedward_protocol.plan.aggregation import Aggregation, FedAvg
 from fedward_protocol.plan.base import Frozen, Name
 from fedward_protocol.plan.data import Data
-from fedward_protocol.plan.evaluation import MOST_METRICS, Evaluation, needed_metrics
+from fedward_protocol.plan.evaluation import MOST_METRICS, Evaluation, needed_metrics, training_sites
 from fedward_protocol.plan.model import Model
 from fedward_protocol.plan.privacy import Privacy
 from fedward_protocol.plan.rounds import Rounds, secure_quorum
@@ -55,9 +55,23 @@ class Plan(Frozen):
 
     @model_validator(mode="after")
     def _sums_hide_their_parts(self) -> Plan:
-        if self.aggregation.is_secure and self.rounds.quorum < secure_quorum(len(self.sites)):
-            raise ValueError(f"secure aggregation needs a quorum of {secure_quorum(len(self.sites))}")
+        if self.aggregation.is_secure and self.rounds.quorum < secure_quorum(len(self.training_sites)):
+            raise ValueError(f"secure aggregation needs a quorum of {secure_quorum(len(self.training_sites))}")
         return self
+
+    @property
+    def training_sites(self) -> tuple[str, ...]:
+        """The sites that train, select the model and count towards the quorum."""
+        return training_sites(self.sites, self.evaluation)
+
+    @property
+    def test_sites(self) -> tuple[str, ...]:
+        """The sites that test the delivered model."""
+        return tuple(site for site in self.sites if self.data.test_fraction or self.is_external(site))
+
+    def is_external(self, site: str) -> bool:
+        """Return whether a site only tests the delivered model."""
+        return site in (self.evaluation.external_sites or ())
 
     @property
     def allowed_metrics(self) -> int:

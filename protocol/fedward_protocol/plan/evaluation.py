@@ -10,11 +10,15 @@ from pydantic import (
     Field,
 )
 
-from fedward_protocol.plan.base import MOST_REGIONS, Frozen, is_unset
+from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Millimetres, Name, is_unset
 
 MOST_METRICS = 64
 """In one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
 
+AUC = "auc"
+"""The metric that the hub computes from the sites' histograms."""
+
+_AREA = re.compile(r"(?<![a-z])(?:m|roc|pr)?(?:auc|auroc|auprc|aupr)(?:roc|pr)?(?![a-z])")
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9_.\-]{0,63}")
 
 
@@ -26,6 +30,15 @@ def is_metric_name(name: str) -> bool:
 def metric_name(name: str) -> str:
     """Turn a program's name for a metric, such as "val/mean dice", into one that is allowed."""
     return re.sub(r"[^A-Za-z0-9_.\-]", "_", name if re.match("[A-Za-z]", name) else f"m_{name}")[:64]
+
+
+def name_of_mean(metric: str) -> str:
+    """Return the name of a metric's mean over several sites: its own, unless it is an area under a curve.
+
+    The mean of the sites' AUCs is not the AUC of their cases together.
+    """
+    words = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", metric).lower()
+    return f"{metric[:50]}_mean_of_sites" if _AREA.search(words) else metric
 
 
 def first_names(known: frozenset[str], reported: Iterable[str], most: int = MOST_METRICS) -> frozenset[str]:
@@ -64,11 +77,41 @@ class Evaluation(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    external_sites: (
+        Annotated[
+            tuple[Name, ...],
+            Field(
+                min_length=1,
+                max_length=255,
+                description="Sites of the job that do not train; they score the delivered model on all their cases",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    train_alone: (
+        Annotated[
+            bool,
+            Field(description="Each site also trains alone, and reports the difference on its test patients"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    surface_tolerance: (
+        Annotated[
+            Millimetres,
+            Field(description="Millimetres for the built-in task's surface Dice; if left out, 1 and only in the test"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
     @property
     def most_metrics(self) -> int:
         """The number of metrics that a site may report."""
         return self.max_metrics or MOST_METRICS
+
+
+def training_sites(sites: Iterable[str], evaluation: Evaluation) -> tuple[str, ...]:
+    """Return those of a job's sites that are not external."""
+    return tuple(site for site in sites if site not in (evaluation.external_sites or ()))
 
 
 def needed_metrics(regions: int) -> int:

@@ -90,6 +90,215 @@ class MeanMetric(_message.Message):
 Global___MeanMetric: _TypeAlias = MeanMetric  # noqa: Y015
 
 @_typing.final
+class Summaries(_message.Message):
+    """What intervals and a pooled AUC need beyond means; fedward_protocol.estimates describes the fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class MomentsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Moments: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Moments | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class HistogramsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Histogram: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Histogram | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class GainsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___Moments: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___Moments | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    MOMENTS_FIELD_NUMBER: _builtins.int
+    HISTOGRAMS_FIELD_NUMBER: _builtins.int
+    GAINS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
+        """by metric"""
+
+    @_builtins.property
+    def histograms(self) -> _containers.MessageMap[_builtins.str, Global___Histogram]:
+        """by class; an empty one was withheld by the site"""
+
+    @_builtins.property
+    def gains(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
+        """by metric: the delivered model minus the one that the site trained alone"""
+
+    def __init__(
+        self,
+        *,
+        moments: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
+        histograms: _abc.Mapping[_builtins.str, Global___Histogram] | None = ...,
+        gains: _abc.Mapping[_builtins.str, Global___Moments] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["gains", b"gains", "histograms", b"histograms", "moments", b"moments"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class Moments(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATIENTS_FIELD_NUMBER: _builtins.int
+    CASES_FIELD_NUMBER: _builtins.int
+    SUM_FIELD_NUMBER: _builtins.int
+    SQUARES_FIELD_NUMBER: _builtins.int
+    CUBES_FIELD_NUMBER: _builtins.int
+    patients: _builtins.int
+    cases: _builtins.int
+    sum: _builtins.float
+    squares: _builtins.float
+    cubes: _builtins.float
+    def __init__(
+        self,
+        *,
+        patients: _builtins.int = ...,
+        cases: _builtins.int = ...,
+        sum: _builtins.float = ...,
+        squares: _builtins.float = ...,
+        cubes: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "cubes", b"cubes", "patients", b"patients", "squares", b"squares", "sum", b"sum"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Moments: _TypeAlias = Moments  # noqa: Y015
+
+@_typing.final
+class Histogram(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Cell(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        CASES_FIELD_NUMBER: _builtins.int
+        PATIENTS_FIELD_NUMBER: _builtins.int
+        SUM_FIELD_NUMBER: _builtins.int
+        SQUARES_FIELD_NUMBER: _builtins.int
+        cases: _builtins.int
+        patients: _builtins.int
+        sum: _builtins.int
+        squares: _builtins.int
+        def __init__(
+            self,
+            *,
+            cases: _builtins.int = ...,
+            patients: _builtins.int = ...,
+            sum: _builtins.int = ...,
+            squares: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "patients", b"patients", "squares", b"squares", "sum", b"sum"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Group(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        CELLS_FIELD_NUMBER: _builtins.int
+        CORRECT_FIELD_NUMBER: _builtins.int
+        DESIGN_EFFECT_FIELD_NUMBER: _builtins.int
+        correct: _builtins.int
+        design_effect: _builtins.float
+        @_builtins.property
+        def cells(self) -> _containers.RepeatedCompositeFieldContainer[Global___Histogram.Cell]: ...
+        def __init__(
+            self,
+            *,
+            cells: _abc.Iterable[Global___Histogram.Cell] | None = ...,
+            correct: _builtins.int = ...,
+            design_effect: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cells", b"cells", "correct", b"correct", "design_effect", b"design_effect"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    POSITIVE_FIELD_NUMBER: _builtins.int
+    NEGATIVE_FIELD_NUMBER: _builtins.int
+    AUC_FIELD_NUMBER: _builtins.int
+    auc: _builtins.float
+    @_builtins.property
+    def positive(self) -> Global___Histogram.Group: ...
+    @_builtins.property
+    def negative(self) -> Global___Histogram.Group: ...
+    def __init__(
+        self,
+        *,
+        positive: Global___Histogram.Group | None = ...,
+        negative: Global___Histogram.Group | None = ...,
+        auc: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "negative", b"negative", "positive", b"positive"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "negative", b"negative", "positive", b"positive"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__auc: _TypeAlias = _typing.Literal["auc"]  # noqa: Y015
+    _WhichOneofArgType__auc: _TypeAlias = _typing.Literal["_auc", b"_auc"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__auc) -> _WhichOneofReturnType__auc | None: ...
+
+Global___Histogram: _TypeAlias = Histogram  # noqa: Y015
+
+@_typing.final
 class Refusal(_message.Message):
     """Why something was refused or has failed; `reason` is a code from fedward_protocol.reasons."""
 
@@ -359,12 +568,18 @@ class Evaluation(_message.Message):
     MODEL_DIGEST_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
     EVALUATE_SECONDS_FIELD_NUMBER: _builtins.int
+    SUMMARIES_FIELD_NUMBER: _builtins.int
+    TEST_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """of the model that was evaluated: 0 is the initial model"""
     model_digest: _builtins.bytes
     evaluate_seconds: _builtins.float
+    test: _builtins.bool
+    """of the test cases instead of the validation cases"""
     @_builtins.property
     def metrics(self) -> _containers.MessageMap[_builtins.str, Global___MeanMetric]: ...
+    @_builtins.property
+    def summaries(self) -> Global___Summaries: ...
     def __init__(
         self,
         *,
@@ -372,10 +587,12 @@ class Evaluation(_message.Message):
         model_digest: _builtins.bytes = ...,
         metrics: _abc.Mapping[_builtins.str, Global___MeanMetric] | None = ...,
         evaluate_seconds: _builtins.float = ...,
+        summaries: Global___Summaries | None = ...,
+        test: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["summaries", b"summaries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "metrics", b"metrics", "model_digest", b"model_digest", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "metrics", b"metrics", "model_digest", b"model_digest", "round", b"round", "summaries", b"summaries", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -527,19 +744,29 @@ class Evaluate(_message.Message):
 
     MODEL_FIELD_NUMBER: _builtins.int
     CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
+    TEST_FIELD_NUMBER: _builtins.int
+    INITIAL_FIELD_NUMBER: _builtins.int
     contributed_round: _builtins.int
     """as in Train"""
+    test: _builtins.bool
+    """on the test cases; `model` is the delivered one"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
+    @_builtins.property
+    def initial(self) -> Global___ModelRef:
+        """with evaluation.trainAlone: the model from which the site trains alone"""
+
     def __init__(
         self,
         *,
         model: Global___ModelRef | None = ...,
         contributed_round: _builtins.int | None = ...,
+        test: _builtins.bool = ...,
+        initial: Global___ModelRef | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "test", b"test"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -771,6 +998,7 @@ class UpdateReport(_message.Message):
     EVALUATE_SECONDS_FIELD_NUMBER: _builtins.int
     TRAIN_SECONDS_FIELD_NUMBER: _builtins.int
     STEPS_FIELD_NUMBER: _builtins.int
+    SUMMARIES_FIELD_NUMBER: _builtins.int
     train_loss: _builtins.float
     """mean over the round's steps"""
     fetch_seconds: _builtins.float
@@ -781,6 +1009,10 @@ class UpdateReport(_message.Message):
     def metrics(self) -> _containers.MessageMap[_builtins.str, Global___MeanMetric]:
         """of the global model it received, on the site's validation cases"""
 
+    @_builtins.property
+    def summaries(self) -> Global___Summaries:
+        """of the same evaluation as `metrics`"""
+
     def __init__(
         self,
         *,
@@ -790,10 +1022,11 @@ class UpdateReport(_message.Message):
         evaluate_seconds: _builtins.float = ...,
         train_seconds: _builtins.float = ...,
         steps: _builtins.int = ...,
+        summaries: Global___Summaries | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["summaries", b"summaries"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "fetch_seconds", b"fetch_seconds", "metrics", b"metrics", "steps", b"steps", "train_loss", b"train_loss", "train_seconds", b"train_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluate_seconds", b"evaluate_seconds", "fetch_seconds", b"fetch_seconds", "metrics", b"metrics", "steps", b"steps", "summaries", b"summaries", "train_loss", b"train_loss", "train_seconds", b"train_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1133,24 +1366,28 @@ class Observation(_message.Message):
     STATUS_FIELD_NUMBER: _builtins.int
     SITE_ROUND_FIELD_NUMBER: _builtins.int
     ROUND_CLOSED_FIELD_NUMBER: _builtins.int
+    SITE_TEST_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def status(self) -> Global___JobStatus: ...
     @_builtins.property
     def site_round(self) -> Global___SiteRound: ...
     @_builtins.property
     def round_closed(self) -> Global___RoundClosed: ...
+    @_builtins.property
+    def site_test(self) -> Global___SiteTest: ...
     def __init__(
         self,
         *,
         status: Global___JobStatus | None = ...,
         site_round: Global___SiteRound | None = ...,
         round_closed: Global___RoundClosed | None = ...,
+        site_test: Global___SiteTest | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "status", b"status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["body", b"body", "round_closed", b"round_closed", "site_round", b"site_round", "site_test", b"site_test", "status", b"status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed"]  # noqa: Y015
+    _WhichOneofReturnType_body: _TypeAlias = _typing.Literal["status", "site_round", "round_closed", "site_test"]  # noqa: Y015
     _WhichOneofArgType_body: _TypeAlias = _typing.Literal["body", b"body"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_body) -> _WhichOneofReturnType_body | None: ...
 
@@ -1384,6 +1621,38 @@ class SiteRound(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SiteRound: _TypeAlias = SiteRound  # noqa: Y015
+
+@_typing.final
+class SiteTest(_message.Message):
+    """A site's one evaluation of the delivered model on its test cases."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SITE_FIELD_NUMBER: _builtins.int
+    EVALUATION_FIELD_NUMBER: _builtins.int
+    ROUND_FIELD_NUMBER: _builtins.int
+    RECEIVED_AT_FIELD_NUMBER: _builtins.int
+    site: _builtins.str
+    round: _builtins.int
+    """the job's last, after which the test took place"""
+    received_at: _builtins.float
+    @_builtins.property
+    def evaluation(self) -> Global___Evaluation: ...
+    def __init__(
+        self,
+        *,
+        site: _builtins.str = ...,
+        evaluation: Global___Evaluation | None = ...,
+        round: _builtins.int = ...,
+        received_at: _builtins.float = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["evaluation", b"evaluation"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluation", b"evaluation", "received_at", b"received_at", "round", b"round", "site", b"site"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SiteTest: _TypeAlias = SiteTest  # noqa: Y015
 
 @_typing.final
 class RoundClosed(_message.Message):

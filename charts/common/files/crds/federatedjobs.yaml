@@ -247,6 +247,13 @@ spec:
                     exclusiveMinimum: true
                     maximum: 1
                     exclusiveMaximum: true
+                  testFraction:
+                    type: number
+                    description: Share of patients at each site on which only the delivered model is scored
+                    minimum: 0
+                    exclusiveMinimum: true
+                    maximum: 1
+                    exclusiveMaximum: true
                   unreadableCases:
                     type: string
                     description: 'Whether a case that cannot be read is left out and counted, or stops the site. Default:
@@ -798,6 +805,23 @@ spec:
                       for each region, plus three'
                     minimum: 64
                     maximum: 1088
+                  externalSites:
+                    type: array
+                    description: Sites of the job that do not train; they score the delivered model on all their cases
+                    minItems: 1
+                    maxItems: 255
+                    items:
+                      type: string
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                  trainAlone:
+                    type: boolean
+                    description: Each site also trains alone, and reports the difference on its test patients
+                  surfaceTolerance:
+                    type: number
+                    description: Millimetres for the built-in task's surface Dice; if left out, 1 and only in the test
+                    maximum: 100
+                    minimum: 0
+                    exclusiveMinimum: true
                 default: {}
               transport:
                 type: object
@@ -1193,10 +1217,12 @@ spec:
             || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern)) && (has(self.spec.data.validationFraction)
             == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction) || self.spec.data.validationFraction
             == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
-            ? self.spec.data.validationFraction == 0.2 : oldSelf.spec.data.validationFraction == 0.2)) && (has(self.spec.data.unreadableCases)
-            == has(oldSelf.spec.data.unreadableCases) ? !has(self.spec.data.unreadableCases) || self.spec.data.unreadableCases
-            == oldSelf.spec.data.unreadableCases : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases
-            == "skip" : oldSelf.spec.data.unreadableCases == "skip")) && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
+            ? self.spec.data.validationFraction == 0.2 : oldSelf.spec.data.validationFraction == 0.2)) && (has(self.spec.data.testFraction)
+            == has(oldSelf.spec.data.testFraction) && (!has(self.spec.data.testFraction) || self.spec.data.testFraction ==
+            oldSelf.spec.data.testFraction)) && (has(self.spec.data.unreadableCases) == has(oldSelf.spec.data.unreadableCases)
+            ? !has(self.spec.data.unreadableCases) || self.spec.data.unreadableCases == oldSelf.spec.data.unreadableCases
+            : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases == "skip"
+            : oldSelf.spec.data.unreadableCases == "skip")) && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
             && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)))) && (has(self.spec.sites)
             == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.seed)
             == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
@@ -1308,17 +1334,22 @@ spec:
             == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction) ? self.spec.evaluation.direction
             == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics) ==
             has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
-            == oldSelf.spec.evaluation.maxMetrics)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
-            || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
-            (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
-            && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
-            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
-            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
-            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
-            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
-            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
-            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
-            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
-            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)))'
+            == oldSelf.spec.evaluation.maxMetrics)) && (has(self.spec.evaluation.externalSites) == has(oldSelf.spec.evaluation.externalSites)
+            && (!has(self.spec.evaluation.externalSites) || self.spec.evaluation.externalSites == oldSelf.spec.evaluation.externalSites))
+            && (has(self.spec.evaluation.trainAlone) == has(oldSelf.spec.evaluation.trainAlone) && (!has(self.spec.evaluation.trainAlone)
+            || self.spec.evaluation.trainAlone == oldSelf.spec.evaluation.trainAlone)) && (has(self.spec.evaluation.surfaceTolerance)
+            == has(oldSelf.spec.evaluation.surfaceTolerance) && (!has(self.spec.evaluation.surfaceTolerance) || self.spec.evaluation.surfaceTolerance
+            == oldSelf.spec.evaluation.surfaceTolerance)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) &&
+            (!has(self.spec.transport) || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking)
+            && (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) ==
+            has(oldSelf.spec.resources) && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu)
+            && (!has(self.spec.resources.gpu) || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count)
+            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))))
+            && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu) || self.spec.resources.cpu
+            == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory)
+            || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate)
+            && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate)) && (has(self.spec.image)
+            == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit)
+            == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit == oldSelf.spec.backoffLimit)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead

@@ -511,6 +511,31 @@ spec:
                       no part. With training.differentialPrivacy these are patients
                     default: 0
                     minimum: 0
+                  evaluation:
+                    type: object
+                    description: Limits on what an evaluation releases
+                    properties:
+                      maxMetrics:
+                        type: integer
+                        description: Metrics that leave with one evaluation; a job with a higher evaluation.maxMetrics is
+                          rejected
+                        minimum: 0
+                      maxClasses:
+                        type: integer
+                        description: A classifier with more classes releases no histograms; 0 withholds all
+                        minimum: 0
+                      intervals:
+                        type: boolean
+                        description: Release the sums over patients that confidence intervals need
+                        default: true
+                      trainAlone:
+                        type: boolean
+                        description: Admit jobs with evaluation.trainAlone
+                        default: true
+                  logCases:
+                    type: integer
+                    description: At a job's end the trainer logs so many of the worst cases, with their names
+                    minimum: 0
                   floor:
                     type: array
                     description: 'Deprecated: use requiredFilters'
