@@ -8,7 +8,7 @@ SKIPPED := .pytest_cache/skipped
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
+.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench wire crds metrics attacks images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -28,10 +28,10 @@ demo: setup     ## four synthetic hospitals train one model on this machine, whi
 	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
 	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
 
-test: lint types imports unit process cluster ## every check and every test
+test: lint types imports docs unit process cluster ## every check, and the tests that need no containers
 	@echo "Passed. Skipped tests, and what they need:"
 	@grep -h . $(SKIPPED)/* || echo "    none"
-	@echo "Not included: make e2e and make upgrade (as root, after make kube nodes), make gpu"
+	@echo "Not included: make e2e, upgrade and tutorial (as root, after make kube nodes), make gpu"
 
 lint: setup
 	@$(BIN)/ruff check .
@@ -68,6 +68,8 @@ e2e-all: setup  ## the same, and everything that can go wrong in it
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
+tutorial: setup ## run the commands of docs/tutorial-cluster.md on such a cluster
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e/tutorial.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at
 	@$(BIN)/python -m hack.federation.demo up
@@ -75,12 +77,12 @@ cluster-demo-down: setup ## end it
 	@$(BIN)/python -m hack.federation.demo down
 
 docs: setup     ## build the documentation into out/site
-	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --quiet --site-dir out/site
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --site-dir out/site
 
 bench: setup    ## measure the ratios of docs/benchmarks.md on this machine
 	@$(BIN)/python -m bench
 
-crds metrics wire: setup ## generate custom resource definitions, docs/metrics.md or the gRPC stubs from their sources
+crds metrics reference wire: setup ## generate custom resource definitions, docs/metrics.md, docs/reference or the gRPC stubs from their sources
 	@$(BIN)/python scripts/generate.py $@
 attacks: setup  ## measure the attacks in docs/threat-model.md
 	@$(BIN)/python -m tests.attacks.attacks

@@ -35,4 +35,4 @@ nav:
   - Contributors:
       - Code and tests: contributor.md
       - Benchmarks: benchmarks.md
-      - Decisions: decisions/README.md
+      - Architecture: architecture.md

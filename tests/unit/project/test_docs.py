@@ -77,6 +77,12 @@ def headings(page, level="#{1,6}"):
     return re.findall(rf"^{level} (.+?)\s*$", text, re.MULTILINE)
 
 
+def documented_reasons():
+    """List the problems of the troubleshooting page, and the normal states."""
+    states = (ROOT / "docs/reference/states.md").read_text(encoding="utf-8")
+    return headings(TROUBLESHOOTING, "###") + re.findall(r"^\| `(\w+)` \|", states, re.MULTILINE)
+
+
 def anchors(page):
     """Return the anchors of a page's headings: lower case, no punctuation, a hyphen for a space."""
     given = set()
@@ -114,18 +120,18 @@ def policies():
 
 
 def test_every_reason_has_a_heading():
-    missing = reasons() - set(headings(TROUBLESHOOTING, "###"))
+    missing = reasons() - set(documented_reasons())
     assert missing == set(), (
         "give each a heading in docs/troubleshooting.md, or name it in OTHER_WORDS if it is no reason"
     )
 
 
 def test_every_heading_is_a_reason_in_the_code():
-    assert set(headings(TROUBLESHOOTING, "###")) - reasons() == set()
+    assert set(documented_reasons()) - reasons() == set()
 
 
 def test_no_reason_has_two_headings():
-    found = headings(TROUBLESHOOTING, "###")
+    found = documented_reasons()
     assert sorted(found) == sorted(set(found))
 
 
