@@ -25,7 +25,7 @@ from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, Script
 
 FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
@@ -69,6 +69,12 @@ class JobFile:
         """The local file with the weights that the job starts from."""
         initial = self.job.spec.model.initial
         return (self.path.parent / initial.file).resolve() if initial and initial.file else None
+
+    @property
+    def script(self) -> Script | None:
+        """The training program, with those of its files that are here."""
+        source = self.job.spec.model.script
+        return source and Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
 
     def plan(self, uid: str = "00000000-0000-0000-0000-000000000000") -> Plan:
         """Resolve the job's plan.
@@ -125,7 +131,7 @@ class JobFile:
             raise InputError(f"{self.path}: names no data; add --site NAME=DIR for each site")
         if initial and self.weights is None:
             raise InputError(f"{self.path}: spec.model.initial: a local run starts from a file: {{file: PATH}}")
-        if initial and initial.sha256 not in (None, _sha256(self.weights)):
+        if initial and self.weights and initial.sha256 not in (None, _sha256(self.weights)):
             raise InputError(f"{self.path}: spec.model.initial.sha256: {self.weights} has another digest")
         plan = self.plan()
         for site in plan.sites:
@@ -148,6 +154,7 @@ def load_job(
     arguments: Sequence[str] = (),
     *,
     spec: Mapping[str, Any] | None = None,
+    include: Sequence[str] = (),
 ) -> JobFile:
     """Read a job's file, or build the job of a training program, a bundle or data alone.
 
@@ -157,25 +164,20 @@ def load_job(
         folders: the data of each site, in place of the sites in the file.
         arguments: arguments of the training program.
         spec: of a job without a source, as for `new_job`.
+        include: patterns of further files of a training program.
 
     Raises:
         InputError: with everything that is wrong.
     """
     path = source or Path("--site")
-    if source is None or source.suffix == ".py" or source.is_dir():
-        documents = new_job(source, folders, arguments, spec)
-    elif arguments:
-        raise InputError(f"{source}: takes no arguments, but got {' '.join(arguments)}")
-    else:
-        documents = _read_yaml(source)
+    documents = _documents(source, folders, arguments, spec, include)
     jobs = [each for each in documents if each["kind"] == "FederatedJob"]
     if len(jobs) != 1:
         raise InputError(f"{path}: must contain one FederatedJob, not {len(jobs)}")
     if folders:
         documents = [each for each in documents if each["kind"] in ("FederatedJob", "ConfigMap")]
         overrides = [f"sites={json.dumps({'names': sorted(folders)})}", *overrides]
-    for override in overrides:
-        _apply_override(jobs[0], override)
+    _apply_overrides(jobs[0], overrides, path.parent)
     if isinstance(changed := jobs[0].get("spec"), dict) and changed.get("sites") == {}:
         raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
     found = _validate(path, documents)
@@ -192,6 +194,22 @@ def load_job(
     if loaded.weights and not loaded.weights.is_file():
         raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
     return loaded
+
+
+def _documents(
+    source: Path | None,
+    folders: Mapping[str, Path],
+    arguments: Sequence[str],
+    spec: Mapping[str, Any] | None,
+    include: Sequence[str],
+) -> list[dict[str, Any]]:
+    if include and (source is None or source.suffix != ".py"):
+        raise InputError("--include: applies to a training program (.py) only; leave it out")
+    if source is None or source.suffix == ".py" or source.is_dir():
+        return new_job(source, folders, arguments, spec, include)
+    if arguments:
+        raise InputError(f"{source}: takes no arguments, but got {' '.join(arguments)}")
+    return _read_yaml(source)
 
 
 def _check_network_arguments(file: Path, job: FederatedJob) -> None:
@@ -223,6 +241,23 @@ def _read_yaml(file: Path) -> list[dict[str, Any]]:
                 f"{file}: unknown kind {kind!r}{_suggestion(str(kind), _KINDS)}; known: {', '.join(_KINDS)}"
             )
     return documents
+
+
+def _apply_overrides(job: dict[str, Any], overrides: Sequence[str], folder: Path) -> None:
+    """Apply `--set`. Weights that it names are beside the source in `folder`, or else in the working directory."""
+    before = _initial_file(job)
+    for override in overrides:
+        _apply_override(job, override)
+    file = _initial_file(job)
+    if file and file != before and not (folder / file).is_file():
+        job["spec"]["model"]["initial"]["file"] = str(Path(file).expanduser().absolute())
+
+
+def _initial_file(job: dict[str, Any]) -> str | None:
+    match job:
+        case {"spec": {"model": {"initial": {"file": str(file)}}}}:
+            return file
+    return None
 
 
 def _apply_override(job: dict[str, Any], override: str) -> None:
@@ -310,6 +345,11 @@ def _code(file: Path, job: FederatedJob, config_maps: Mapping[str, ConfigMap]) -
         raise InputError(*(f"{file}: ConfigMap {name}: {finding}" for finding in error.findings)) from error
 
 
-@functools.cache
 def _sha256(file: Path) -> str:
+    status = file.stat()
+    return _cached_sha256(file, status.st_ctime_ns, status.st_size)
+
+
+@functools.cache
+def _cached_sha256(file: Path, *_version: int) -> str:
     return digest_file(file).digest.hex()

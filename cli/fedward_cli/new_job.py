@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
@@ -10,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.errors import InputError
+from fedward_cli.program_files import included_paths, program_files
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.plan import metric_name
@@ -42,7 +42,11 @@ def parse_sites(options: Sequence[str]) -> dict[str, Path]:
 
 
 def new_job(
-    source: Path | None, folders: Mapping[str, Path], arguments: Sequence[str], spec: Mapping[str, Any] | None = None
+    source: Path | None,
+    folders: Mapping[str, Path],
+    arguments: Sequence[str],
+    spec: Mapping[str, Any] | None = None,
+    include: Sequence[str] = (),
 ) -> list[dict[str, Any]]:
     """Return the FederatedJob, and the ConfigMap with its code if it has any.
 
@@ -51,6 +55,7 @@ def new_job(
         folders: the data of each site.
         arguments: arguments of the training program.
         spec: of a job without a source; by default, the first site's channels and labels and nothing else.
+        include: patterns of further files of a training program.
 
     Raises:
         InputError: the source is missing, or is no training program or bundle.
@@ -73,7 +78,10 @@ def new_job(
         model = {"script": {"configMap": config_map, "entry": source.name}}
         if arguments:
             model["script"]["args"] = list(arguments)
-        files = _program_files(source)
+        included = included_paths(source, include, [folder.resolve() for folder in folders.values()])
+        if included:
+            model["script"]["include"] = included
+        files = program_files(source, included)
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
         _job(name, plain_spec({"format": "files"}) | {"model": model}),
@@ -119,47 +127,3 @@ def _data_of(folder: Path) -> dict[str, Any]:
     spelt = found.document.get("channel_names") or found.document.get("modality")
     names = [spelt.get(str(key), name) if isinstance(spelt, dict) else name for key, name in found.channels.items()]
     return {"modalities": names, "regions": regions} if regions else {}
-
-
-def _program_files(program: Path) -> dict[str, str]:
-    """Return the program and every module beside it that it imports, as keys of a ConfigMap.
-
-    A key has no slashes, so models/unet.py becomes models.unet.py.
-    """
-    files: dict[str, str] = {}
-    pending = [program]
-    while pending:
-        path = pending.pop()
-        key = ".".join(path.relative_to(program.parent).parts)
-        if not re.fullmatch(r"[-._a-zA-Z0-9]+", key):
-            raise InputError(f"{path}: rename it with letters, digits, hyphens and underscores only")
-        if key in files:
-            continue
-        try:
-            files[key] = path.read_text(encoding="utf-8")
-            pending += _imported_files(ast.parse(files[key]), path, program.parent)
-        except SyntaxError as error:
-            raise InputError(f"{path}: line {error.lineno}: {error.msg}") from error
-        except (OSError, ValueError) as error:
-            raise InputError(f"{path}: {getattr(error, 'strerror', None) or error}") from error
-    if not any(re.search(r"\bfedward\b[\s\S]*\bconnect\b", text) for text in files.values()):
-        raise InputError(f"{program}: never calls fedward.connect(), so it cannot take part")
-    return files
-
-
-def _imported_files(tree: ast.Module, path: Path, folder: Path) -> Iterator[Path]:
-    """Find the modules below a folder that a file imports, with the packages that contain them."""
-    package = path.relative_to(folder).parts[:-1]
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            names = [tuple(each.name.split(".")) for each in node.names]
-        elif isinstance(node, ast.ImportFrom):
-            parent = package[: len(package) + 1 - node.level] if node.level else ()
-            module = (*parent, *(node.module.split(".") if node.module else ()))
-            names = [(*module, each.name) for each in node.names]
-        else:
-            continue
-        for name in names:
-            for length in range(1, len(name) + 1):
-                base = folder.joinpath(*name[:length])
-                yield from (each for each in (base.with_suffix(".py"), base / "__init__.py") if each.is_file())

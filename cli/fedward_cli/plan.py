@@ -15,6 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local.machine import VISIBLE_GPUS
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
+from fedward_cli.portability import file_notes
 from fedward_cli.yaml_text import dump_all
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
@@ -79,6 +80,7 @@ def notes(job: JobFile) -> list[str]:
     spec = job.job.spec
     found = [line for document in job.documents for line in deprecated.warnings(document)]
     found += _scores_left_out(spec)
+    found += file_notes(job)
     for section, names in _NOT_FOR_BUNDLES.items() if spec.model.bundle else ():
         ignored = sorted(map(to_camel, names & getattr(spec, section).model_fields_set))
         found += [f"spec.{section}.{name} has no effect; the bundle's configuration decides" for name in ignored]

@@ -13,6 +13,7 @@ import re
 import runpy
 import sys
 import traceback
+from bdb import BdbQuit
 from pathlib import Path
 
 from fedward.client import VARIABLE, DivergedError, job
@@ -30,18 +31,28 @@ def main(arguments: list[str]) -> None:
         multiprocessing.set_start_method("fork")
     try:
         if program.endswith(".py"):
-            sys.path.insert(0, str(Path(program).parent))
+            sys.path.insert(0, str(Path(program).absolute().parent))
+            if _includes_files():
+                program = sys.argv[0] = str(Path(program).absolute())
+                os.chdir(Path(program).parent)
             runpy.run_path(program, run_name="__main__")
         else:
             runpy.run_module(program, run_name="__main__", alter_sys=True)
     except Exception as error:
         refused = explain(error)
-        is_final = isinstance(error, RefusedError | ImportError | SyntaxError) and not isinstance(error, DivergedError)
+        is_final = isinstance(error, RefusedError | ImportError | SyntaxError | BdbQuit) and not isinstance(
+            error, DivergedError
+        )
         failure = {"reason": refused.reason, "detail": refused.detail, "final": is_final}
         file = Path(os.environ[VARIABLE]).with_name(FAILURE)
         if not file.exists():  # of several processes, the first one has the cause
             file.write_text(json.dumps(failure))
         raise
+
+
+def _includes_files() -> bool:
+    script = job().plan["model"].get("script") if VARIABLE in os.environ else None
+    return bool(script and script.get("include"))
 
 
 def explain(error: Exception) -> RefusedError:
@@ -58,6 +69,10 @@ def explain(error: Exception) -> RefusedError:
     detail = (
         f"{type(error).__name__} in {Path(place.filename).name}, line {place.lineno}; the site's log has the details"
     )
+    if isinstance(error, BdbQuit):
+        detail += "; a breakpoint needs the program to run alone: FEDWARD_DATA=DIR python PROGRAM"
+    if isinstance(error, FileNotFoundError) and sys.argv[0].endswith(".py"):
+        detail += "; if the file belongs to the program, add it with --include"
     if VARIABLE in os.environ and job().initial is not None and re.search("CUDA|NVIDIA|NCCL|GPU|_cuda", str(error)):
         detail += "; the first model is created without a GPU, so use the GPU only after fedward.connect()"
     return RefusedError(Reason.TRAINING_FAILED, detail)

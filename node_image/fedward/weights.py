@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -11,14 +13,19 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Values, read_tensors
 
 _FLOATS = {"F16": "<f2", "F32": "<f4", "F64": "<f8"}
+_SAVE_AGAIN = "write it with torch.save(model.state_dict(), FILE) or safetensors.torch.save_file"
+_STATE_KEYS = ("state_dict", "model_state_dict", "model", "network_weights", "network", "net")
+"""Where checkpoints of Lightning, MONAI, nnU-Net and PyTorch's tutorials have the weights."""
 
 
 def read_weights(path: Path) -> dict[str, Values]:
-    """Return the floating-point tensors of a safetensors file as float32. Counters, indices and masks are left out.
+    """Return the floating-point tensors of a safetensors or PyTorch file as float32, without counters and masks.
 
     Raises:
         RefusedError: MALFORMED.
     """
+    if _is_pytorch(path):
+        return _read_pytorch(path)
     with suppress(RefusedError):
         return read_tensors(path)
     import safetensors  # a researcher's own image needs it only for other element types
@@ -26,7 +33,7 @@ def read_weights(path: Path) -> dict[str, Values]:
     try:
         tensors = safetensors.deserialize(path.read_bytes())  # type: ignore[no-untyped-call]
     except safetensors.SafetensorError as error:
-        detail = f"model.initial is no safetensors file ({error}); write it with safetensors.torch.save_file"
+        detail = f"model.initial is no safetensors file ({error}), nor one of PyTorch; {_SAVE_AGAIN}"
         raise RefusedError(Reason.MALFORMED, detail) from error
     return {
         name: _as_float32(name, tensor["dtype"], tensor["data"]).reshape(tensor["shape"])
@@ -41,3 +48,48 @@ def _as_float32(name: str, dtype: str, data: bytes) -> Values:
     if dtype not in _FLOATS:
         raise RefusedError(Reason.MALFORMED, f"{name} in model.initial is {dtype}; save the weights as float32")
     return np.frombuffer(data, _FLOATS[dtype]).astype(np.float32)
+
+
+def without_wrapper(weights: dict[str, Values], names: Collection[str]) -> dict[str, Values]:
+    """Remove a prefix of all names, such as DataParallel's `module.`, if that gives exactly the model's names."""
+    stripped = weights
+    while stripped.keys() != set(names):
+        prefixes = {name.partition(".")[0] for name in stripped}
+        if len(prefixes) != 1 or not all("." in name for name in stripped):
+            return weights
+        stripped = {name.partition(".")[2]: values for name, values in stripped.items()}
+    return stripped
+
+
+def _is_pytorch(path: Path) -> bool:
+    """Recognise a zip archive or a pickle by content: the file has lost its name on the way here."""
+    with path.open("rb") as file:
+        start = file.read(9)
+    is_safetensors = start[8:] == b"{"
+    return start.startswith((b"PK\x03\x04", b"\x80")) and not is_safetensors
+
+
+def _read_pytorch(path: Path) -> dict[str, Values]:
+    import torch
+
+    try:
+        with path.open("rb") as file:  # given a path, torch goes by its suffix
+            saved = torch.load(file, map_location="cpu", weights_only=True)
+    except Exception as error:  # a damaged pickle raises almost any type
+        detail = f"model.initial is damaged, or contains objects that could run code when loaded; {_SAVE_AGAIN}"
+        raise RefusedError(Reason.MALFORMED, detail) from error
+    weights = {
+        str(name): each.detach().float().numpy()
+        for name, each in _state_dict(saved).items()
+        if torch.is_tensor(each) and each.is_floating_point()
+    }
+    if not weights:
+        detail = f"model.initial has no weights, at its top or under one of {', '.join(_STATE_KEYS)}; {_SAVE_AGAIN}"
+        raise RefusedError(Reason.MALFORMED, detail)
+    return weights
+
+
+def _state_dict(saved: object) -> Mapping[Any, Any]:
+    if not isinstance(saved, Mapping):
+        return {}
+    return next((saved[key] for key in _STATE_KEYS if isinstance(saved.get(key), Mapping)), saved)

@@ -9,7 +9,10 @@ from pydantic import (
     JsonValue,
 )
 
-from fedward_protocol.plan.base import Frozen
+from fedward_protocol.plan.base import Frozen, is_unset
+
+INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
+"""No part begins with a dot, so the path cannot lead out of the program's folder."""
 
 
 class Network(Frozen):
@@ -40,6 +43,17 @@ class ScriptOptions(Frozen):
     processes: Annotated[
         int, Field(ge=1, le=16, description="Processes at each site, one per GPU; above 1 torchrun starts them")
     ] = 1
+    include: (
+        Annotated[
+            tuple[Annotated[str, Field(max_length=253, pattern=INCLUDED_PATH)], ...],
+            Field(
+                max_length=256,
+                description="Paths of further files, whose keys in the ConfigMap have dots for slashes; "
+                "the program then runs in its own folder",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
 
 class Script(ScriptOptions):
@@ -50,8 +64,11 @@ class Script(ScriptOptions):
 
     def paths(self) -> dict[str, str]:
         """Return the texts by path. Keys have no slashes: `models.unet.py` stands for `models/unet.py`."""
+        included = {each.replace("/", "."): each for each in self.include or ()}
 
         def path(key: str) -> str:
+            if key in included:
+                return included[key]
             is_module = key.endswith(".py") and key != self.entry
             return key.removesuffix(".py").replace(".", "/") + ".py" if is_module else key
 

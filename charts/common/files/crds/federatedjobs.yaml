@@ -137,6 +137,15 @@ spec:
                         default: 1
                         minimum: 1
                         maximum: 16
+                      include:
+                        type: array
+                        description: Paths of further files, whose keys in the ConfigMap have dots for slashes; the program
+                          then runs in its own folder
+                        maxItems: 256
+                        items:
+                          type: string
+                          pattern: ^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$
+                          maxLength: 253
                       configMap:
                         type: string
                         description: ConfigMap in the job's namespace; if left out, the image contains the program
