@@ -59,6 +59,11 @@ class FederationStub:
                 request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.DismissRequest.SerializeToString,
                 response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.DismissReply.FromString,
                 _registered_method=True)
+        self.KeepFile = channel.stream_unary(
+                '/fedward.v1.Federation/KeepFile',
+                request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.SerializeToString,
+                response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
+                _registered_method=True)
 
 
 class FederationServicer:
@@ -99,6 +104,13 @@ class FederationServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def KeepFile(self, request_iterator, context):
+        """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_FederationServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -126,6 +138,11 @@ def add_FederationServicer_to_server(servicer, server):
                     servicer.Dismiss,
                     request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.DismissRequest.FromString,
                     response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.DismissReply.SerializeToString,
+            ),
+            'KeepFile': grpc.stream_unary_rpc_method_handler(
+                    servicer.KeepFile,
+                    request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.FromString,
+                    response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -263,6 +280,33 @@ class Federation:
             '/fedward.v1.Federation/Dismiss',
             fedward__protocol_dot_wire_dot_federation__pb2.DismissRequest.SerializeToString,
             fedward__protocol_dot_wire_dot_federation__pb2.DismissReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def KeepFile(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/fedward.v1.Federation/KeepFile',
+            fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.SerializeToString,
+            fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
             options,
             channel_credentials,
             insecure,

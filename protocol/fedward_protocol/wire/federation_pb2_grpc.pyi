@@ -43,6 +43,8 @@ class FederationStub:
     """The job's state and its history, for the hub and for the job's observer (spiffe://<federation>/hub, …/observer/<uid>)."""
     Dismiss: _grpc.UnaryUnaryMultiCallable[_federation_pb2.DismissRequest, _federation_pb2.DismissReply]
     """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+    KeepFile: _grpc.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]
+    """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
 
 @_typing.type_check_only
 class FederationAsyncStub(FederationStub):
@@ -57,6 +59,8 @@ class FederationAsyncStub(FederationStub):
     """The job's state and its history, for the hub and for the job's observer (spiffe://<federation>/hub, …/observer/<uid>)."""
     Dismiss: _aio.UnaryUnaryMultiCallable[_federation_pb2.DismissRequest, _federation_pb2.DismissReply]  # type: ignore[assignment]
     """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+    KeepFile: _aio.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]  # type: ignore[assignment]
+    """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
 
 class FederationServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -98,5 +102,13 @@ class FederationServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_federation_pb2.DismissReply, _abc.Awaitable[_federation_pb2.DismissReply]]:
         """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
+
+    @_abc_1.abstractmethod
+    def KeepFile(
+        self,
+        request_iterator: _MaybeAsyncIterator[_federation_pb2.OwnFilePart],
+        context: _ServicerContext,
+    ) -> _typing.Union[_federation_pb2.KeepFileReply, _abc.Awaitable[_federation_pb2.KeepFileReply]]:
+        """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
 
 def add_FederationServicer_to_server(servicer: FederationServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

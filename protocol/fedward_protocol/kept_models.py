@@ -1,0 +1,100 @@
+"""The folder in which a site keeps a job's model. The gateway writes it, and `fedward models` reads it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated, Literal
+
+from pydantic import AwareDatetime, ConfigDict, Field, RootModel, ValidationError
+
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Frozen, JobIdentity, Name
+
+DEFAULT_KEEP = 10
+"""Models that a site keeps unless its policy sets another number."""
+
+RECEIPT = "receipt.json"
+PLAN = "plan.json"
+MODEL = "model.safetensors"
+LOCAL = "local.safetensors"
+SCORES = "scores.json"
+
+FILES = (PLAN, MODEL, LOCAL, SCORES)
+"""The site's trainer adds the last two, which are not sent to the hub."""
+
+Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+
+
+class _Stored(Frozen):
+    """Ignores the fields of later releases, so that a rollback loses no model."""
+
+    model_config = ConfigDict(extra="ignore")
+
+
+class KeptFile(_Stored):
+    """A file's digest and length, and the round of the model that it belongs to."""
+
+    sha256: Sha256
+    nbytes: Annotated[int, Field(ge=0)]
+    round: Annotated[int, Field(ge=0)]
+
+
+class Receipt(_Stored):
+    """Which model a job delivered, and which files the site has of it.
+
+    Attributes:
+        model: as the hub announced it.
+        needs_local: whether the plan has `model.local`.
+        files: those that are complete, by name.
+        problem: the reason why the model's file is not among them.
+    """
+
+    version: Literal[1] = 1
+    job: JobIdentity
+    site: Name
+    dataset: Name
+    plan_digest: Sha256
+    received_at: AwareDatetime
+    model: KeptFile
+    needs_local: bool
+    files: dict[str, KeptFile]
+    problem: Annotated[str, Field(pattern=r"^[A-Za-z]*$")] = ""
+
+    def with_file(self, name: str, file: KeptFile) -> Receipt:
+        """Return this with one more complete file."""
+        problem = "" if name == MODEL else self.problem
+        return self.model_copy(update={"files": self.files | {name: file}, "problem": problem})
+
+    def write(self, folder: Path) -> None:
+        write_file(folder / RECEIPT, self.model_dump_json(by_alias=True, indent=2) + "\n")
+
+
+class Score(_Stored):
+    """A metric's mean at this site, and the number of values behind it."""
+
+    mean: float
+    count: int
+
+
+class Scores(RootModel[dict[str, dict[str, Score]]]):
+    """`scores.json`: by split and metric."""
+
+
+class Listing(_Stored):
+    """The receipts in a store, newest first, and the names of folders whose receipt cannot be read."""
+
+    models: tuple[Receipt, ...]
+    unreadable: tuple[str, ...] = ()
+
+
+def list_models(store: Path) -> Listing:
+    """Read a store, which has a folder for each job, named by the digest of its plan."""
+    receipts = []
+    unreadable = []
+    for path in sorted(store.glob(f"*/{RECEIPT}")):
+        try:
+            receipts.append(Receipt.model_validate_json(path.read_bytes()))
+        except (OSError, ValidationError):
+            unreadable.append(path.parent.name)
+    receipts.sort(key=lambda receipt: receipt.received_at, reverse=True)
+    return Listing(models=tuple(receipts), unreadable=tuple(unreadable))
