@@ -15,7 +15,7 @@ from fedward_cli.job_file import JobFile
 from fedward_cli.local import machine
 from fedward_cli.local.site_data import SiteData, survey_sites
 from fedward_cli.new_job import plain_spec
-from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_configuration
+from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured
@@ -46,13 +46,9 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     """
     if job.job.spec.model.auto is None or not job.policies:
         return job
+    if out and (resumed := with_stored_choices(job, out)):
+        return resumed
     given = _planned_fields(job.job)
-    stored = read_configuration(out) if out and Folder(out).plan.exists() else None
-    if stored and stored.given == given:
-        try:
-            return _completed(job, stored, None)
-        except ValidationError as error:
-            raise damaged(f"{out}/{CONFIGURATION}", error) from error
     found = survey_sites(job, say)
     for site, folder in job.data_folders().items():
         if site not in found.statistics:
@@ -65,6 +61,33 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+
+
+def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
+    """Complete an automatic job that was begun in `out`, perhaps with fewer rounds; None for any other job.
+
+    Raises:
+        InputError: the stored choices are damaged.
+    """
+    stored = read_configuration(out) if job.job.spec.model.auto and Folder(out).plan.exists() else None
+    if stored is None:
+        return None
+    given = _planned_fields(job.job)
+    count = job.job.spec.rounds.count
+    if stored.given != given and count and read_closed(out):
+        stored = Configuration(
+            given=_with_rounds(stored.given, count),
+            spec=_with_rounds(stored.spec, count),
+            choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
+        )
+    try:
+        return _completed(job, stored, None) if stored.given == given else None
+    except ValidationError as error:
+        raise damaged(f"{out}/{CONFIGURATION}", error) from error
+
+
+def _with_rounds(spec: dict[str, Any], count: int) -> dict[str, Any]:
+    return spec | {"rounds": spec.get("rounds", {}) | {"count": count}}
 
 
 def _fields(job: FederatedJob) -> dict[str, Any]:

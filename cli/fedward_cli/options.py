@@ -33,6 +33,10 @@ Overrides = Annotated[
     list[str] | None,
     typer.Option("--set", metavar="FIELD=VALUE", help="Change a field of the job's spec: --set rounds.count=5"),
 ]
+Include = Annotated[
+    list[str] | None,
+    typer.Option(metavar="PATTERN", help="Text files in the program's folder that travel with it: 'configs/*.yaml'"),
+]
 Namespace = Annotated[
     str | None, typer.Option("--namespace", "-n", help="Namespace of the FederatedJob; kubectl's default if left out.")
 ]

@@ -11,11 +11,12 @@ import typer
 from fedward_cli.commands.terminal import progress_view, warn
 from fedward_cli.deprecated import local as deprecated
 from fedward_cli.deprecated.output import Format, Output, show
-from fedward_cli.errors import FAILED, INTERRUPTED, InputError, printable
-from fedward_cli.options import Arguments, Effort, Overrides, Rounds, Sites, Source
+from fedward_cli.errors import FAILED, INTERRUPTED, printable
+from fedward_cli.options import Arguments, Effort, Include, Overrides, Rounds, Sites, Source
 
 if TYPE_CHECKING:
     from fedward_cli.job_file import JobFile
+    from fedward_cli.local.request import Request
     from fedward_cli.results import Result
 
 
@@ -30,7 +31,9 @@ def run(
     arguments: Arguments = None,
     sites: Sites = None,
     rounds: Rounds = None,
-    out: Annotated[Path | None, typer.Option(help="Folder for the results. Default: runs/JOB.")] = None,
+    out: Annotated[
+        Path | None, typer.Option(help="Folder for the results. Default: runs/JOB, then runs/JOB-2.")
+    ] = None,
     overrides: Overrides = None,
     save: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Write the job file for a cluster, and run nothing.")
@@ -41,6 +44,7 @@ def run(
     effort: Effort = None,
     metrics: deprecated.Metrics = None,
     output: Output = Format.TEXT,
+    include: Include = None,
 ) -> None:
     """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
 
@@ -48,28 +52,24 @@ def run(
 
     fedward run train.py --site north=data/north --site south=data/south --rounds 5
 
-    Ctrl-C stops it; run the same command again to resume.
+    Ctrl-C stops it; run the same command again to resume. A higher --rounds with the same --out continues a run.
     """
-    from fedward_cli.new_job import SOURCELESS_NAME
-
-    resumed = None if save else out or Path("runs", SOURCELESS_NAME)
-    job = _load(source, arguments, sites, rounds, overrides, effort, resumed)
+    request = _request(source, arguments, sites, rounds, overrides, effort, include)
     if save:
-        from fedward_cli.automatic import configure_job
-        from fedward_cli.saving import save_job
-
-        typer.echo(save_job(configure_job(job, warn), save))
+        _save(request.job(), save)
         return
     from fedward_cli.deprecated.metrics_page import MetricsPage
+    from fedward_cli.local.numbering import run_folder
     from fedward_cli.local.run import run_local
     from fedward_cli.plan import notes
 
+    job = request.job_to_run(out)
     for note in notes(job):
         warn(f"note: {note}")
-    folder = out or Path("runs") / job.job.metadata.name
     view = progress_view(stderr=output is not Format.TEXT)
     page = MetricsPage()
     with ExitStack() as stack:
+        folder = stack.enter_context(run_folder(job, out, view.say))
         if metrics is not None:
             view.say(f"metrics: {stack.enter_context(page.served(metrics))}")
         result = run_local(job, folder, view=view, baselines=baselines, report=True, on_metrics=page.follow)
@@ -84,13 +84,14 @@ def plan(
     overrides: Overrides = None,
     effort: Effort = None,
     output: Output = Format.TEXT,
+    include: Include = None,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
     from fedward_cli.automatic import configure_job
     from fedward_cli.deprecated.documents import of_plan
     from fedward_cli.plan import caveats, plan_document
 
-    job = configure_job(_load(source, arguments, sites, rounds, overrides, effort), warn)
+    job = configure_job(_request(source, arguments, sites, rounds, overrides, effort, include).job(), warn)
     if output is not Format.TEXT:
         show(output, of_plan(job))
         return
@@ -99,28 +100,29 @@ def plan(
         warn(line)
 
 
-def _load(
+def _request(
     source: Path | None,
     arguments: list[str] | None,
     sites: list[str] | None,
     rounds: int | None,
     overrides: list[str] | None,
     effort: str | None,
-    resumed: Path | None = None,
-) -> JobFile:
-    from fedward_cli.automatic import sourceless_spec
-    from fedward_cli.job_file import load_job
+    include: list[str] | None,
+) -> Request:
+    from fedward_cli.local.request import Request
     from fedward_cli.new_job import parse_sites
 
-    changes = [*([] if rounds is None else [f"rounds.count={rounds}"]), *(overrides or ())]
-    folders = parse_sites(sites or ())
-    spec = None if source else sourceless_spec(resumed)
-    job = load_job(source, changes, folders, arguments or (), spec=spec)
-    if effort is None:
-        return job
-    if job.job.spec.model.auto is None:
-        raise InputError("--effort: applies to a new run without a source, or to a job with model.auto; leave it out")
-    return load_job(source, [*changes, f"model.auto.effort={effort}"], folders, spec=spec)
+    return Request(source, parse_sites(sites or ()), rounds, overrides or (), arguments or (), include or (), effort)
+
+
+def _save(job: JobFile, file: Path) -> None:
+    from fedward_cli.automatic import configure_job
+    from fedward_cli.portability import cluster_warnings
+    from fedward_cli.saving import save_job
+
+    typer.echo(save_job(configure_job(job, warn), file))
+    for warning in cluster_warnings(job):
+        warn(f"warning: {warning}")
 
 
 def _summarise(result: Result, folder: Path, output: Format) -> int:

@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import tempfile
+import threading
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -19,8 +20,10 @@ from fedward_cli.automatic import configure_job
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local import extras
+from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.machine import disk_shortage
+from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.site_data import survey_sites
 from fedward_cli.local.tracker import check_installed, tracked
@@ -56,6 +59,7 @@ _ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
 _DISK_POLL_S = 2.0
+_STOP_POLL_S = 0.2
 
 _Task = asyncio.Task[int]
 
@@ -68,6 +72,7 @@ def run_local(
     baselines: bool = False,
     report: bool = False,
     on_metrics: Callable[[Iterable[str]], None] = lambda _: None,
+    stop: threading.Event | None = None,
 ) -> Result:
     """Run a job, or resume one that was stopped, and return how it ended.
 
@@ -75,11 +80,12 @@ def run_local(
 
     Args:
         job: the job with its sites' policies.
-        out: the folder for all output; a run of the same plan is resumed.
+        out: the folder for all output; a run of the same plan is resumed, one with fewer rounds is continued.
         view: shows the progress.
         baselines: also train on each site alone, and on all data pooled.
         report: also write example slices and the report.
         on_metrics: called with the addresses at which the processes serve their metrics.
+        stop: stops the run like Ctrl-C, from another thread.
 
     Raises:
         InputError: the job cannot run, the folder is in use or contains another plan, or a setting is invalid.
@@ -93,13 +99,15 @@ def run_local(
         job = configure_job(job, view.say, out).check_local()
         job.data_folders()
         with ExitStack() as after, locked(folder):
+            clear_false_start(folder, job)
+            continue_run(folder, job, view.say)
             before = _completed_before(folder)
             attempt = begin(folder, job, again=before is None)
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
             if attempt.plan.model.is_built_in and not is_reviewed:
                 _review_data(folder, job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
-            run = _Run(folder, job, attempt, view, on_metrics)
+            run = _Run(folder, job, attempt, view, on_metrics, stop or threading.Event())
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))
     finally:
         view.close()
@@ -133,6 +141,7 @@ class _Run:
     attempt: Attempt
     view: View
     on_metrics: Callable[[Iterable[str]], None]
+    stop: threading.Event
     started_at: datetime = field(default_factory=lambda: datetime.now(UTC))
     history: History = field(init=False)
     supervisor: Supervisor = field(init=False)
@@ -156,12 +165,15 @@ class _Run:
             for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
                 with contextlib.suppress(ValueError, RuntimeError):  # not in the main thread
                     asyncio.get_running_loop().add_signal_handler(number, interrupt)
+            stopping = asyncio.ensure_future(_cancel_when(self.stop, working))
             try:
                 return await working
             except asyncio.CancelledError:
                 if before or self.history.status.state == "Completed":  # only the extras were interrupted
                     return read_result(self.folder.out).model_copy(update={"state": "Stopped"})
                 return self._write(Ending("Stopped", datetime.now(UTC)))
+            finally:
+                stopping.cancel()
 
     async def _work(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
         plan, say = self.attempt.plan, self.view.say
@@ -219,7 +231,10 @@ class _Run:
                 await _stop(*forkserver)
         problems = tuple(self.lost.values())
         if failure:
+            if self.folder.refusal("initialise") and not self.folder.initial.exists():
+                self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
+        problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
@@ -328,6 +343,12 @@ class _Run:
         result = result_of(self.attempt, self.history, self.started_at, ending)
         write_record(self.folder.out / RESULT, result)
         return result
+
+
+async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:
+    while not stop.is_set():  # noqa: ASYNC110 - another thread sets it
+        await asyncio.sleep(_STOP_POLL_S)
+    working.cancel()
 
 
 def _has_failed(task: _Task) -> bool:

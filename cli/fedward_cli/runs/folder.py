@@ -178,7 +178,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
             new = plan_fields(plan)
             changed = sorted(name for name in old.keys() | new.keys() if old.get(name) != new.get(name))
             raise InputError(
-                f"{folder.out}: contains a run of another plan; choose another --out, or restore the job:",
+                f"{folder.out}: contains a run of another plan; choose another --out, or none for numbered runs:",
                 *(_difference(name, old.get(name), new.get(name)) for name in changed[:10]),
             )
         plan = before  # with the stored bytes, whose digest the journal contains
@@ -199,6 +199,14 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
     attempt = Attempt(plan, (last.attempt if last else 0) + again)
     write_file(folder.attempt, _AttemptRecord(attempt=attempt.number, data=data).model_dump_json())
     return attempt
+
+
+def has_same_data(folder: Folder, job: JobFile) -> bool:
+    """Return whether the run in a folder was begun on the job's data folders, as far as it has recorded them."""
+    if not folder.attempt.exists():
+        return True
+    last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
+    return last.data in (None, {site: str(path) for site, path in job.data_folders().items()})
 
 
 def _difference(name: str, old: object, new: object) -> str:

@@ -165,6 +165,9 @@ def _tags(result: Result) -> dict[str, str]:
     failure = f"{result.failure.reason}: {result.failure.detail}" if result.failure else ""
     tags = {
         "fedward.state": result.state,
+        # A continued run changes these two, and MLflow's parameters cannot be changed.
+        "fedward.rounds": str(result.rounds_planned),
+        **({"fedward.plan_digest": result.plan_digest} if result.plan_digest else {}),
         "fedward.attempt": str(result.attempt),
         "fedward.failure": failure[:_LONGEST_VALUE],
     }

@@ -1,0 +1,152 @@
+"""Continue a local run with more rounds."""
+
+from __future__ import annotations
+
+import asyncio
+import shlex
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.job_file import JobFile
+from fedward_cli.results import (
+    BASELINES,
+    CONFIGURATION,
+    EXAMPLES,
+    METRICS,
+    REPORT,
+    RESULT,
+    Problem,
+    read_closed,
+    read_result,
+    read_rounds,
+    write_record,
+)
+from fedward_cli.runs.folder import Folder, has_same_data
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+
+EARLIER = "earlier"
+"""Has the results from before each continuation, in `rounds-N`."""
+CONTINUED = "Continued"
+_OUTDATED = (
+    RESULT,
+    REPORT,
+    BASELINES,
+    "model.safetensors",
+    "bundle/models/model.*",
+    "model-card.md",
+    "tables/scores.csv",
+    "tables/roc.csv",
+    "run/baselines",
+)
+"""Patterns of what belongs to the model that was delivered before."""
+
+
+def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
+    """Return the job's plan if it differs from the run in the folder only by more rounds."""
+    if not folder.plan.exists() or not has_same_data(folder, job):
+        return None
+    before = folder.read_plan()
+    plan = job.plan(before.job.uid)
+    rounds = plan.rounds.model_copy(update={"count": before.rounds.count})
+    is_longer = 0 < before.rounds.count < plan.rounds.count
+    return plan if is_longer and plan.model_copy(update={"rounds": rounds}) == before else None
+
+
+def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> None:
+    """Turn the run in a locked folder into a stopped run of the job, if that only adds rounds.
+
+    Each step can be repeated and the plan is written last, so the same command completes an interrupted call.
+
+    Raises:
+        InputError: the run cannot take more rounds; nothing was changed.
+    """
+    longer = longer_plan(folder, job)
+    if longer is None:
+        return
+    from fedward_server import extension
+    from fedward_server.journal import JournalError
+
+    before = folder.read_plan()
+    _check_epsilon(folder, before)
+    try:
+        obstacle = extension.obstacle(folder.aggregator, before, longer, time.time())
+    except JournalError as error:
+        obstacle = str(error)
+    if obstacle:
+        weights = f" with --set model.initial.file={shlex.quote(str(folder.model))}" if folder.model.exists() else ""
+        raise InputError(f"{folder.out}: cannot take more rounds: {obstacle}; start a run in another --out{weights}")
+
+    trained = [record.model_dump_json(by_alias=True) + "\n" for record in read_rounds(folder.out) if record.samples]
+    archive = _archive(folder, before)
+    for pattern in _OUTDATED:
+        for path in folder.out.glob(pattern):
+            remove(path)
+    write_file(folder.out / METRICS, "".join(trained))
+    for site in before.sites:
+        remove(folder.out / EXAMPLES / f"{site}.npz")
+        # A gateway accepts one plan for each job. Here the user is each hospital's administrator, and approves another.
+        remove(folder.gateway(site) / "plan-digests")
+    asyncio.run(extension.extend(folder.aggregator, before, longer))
+    if job.configuration:
+        write_record(folder.out / CONFIGURATION, job.configuration)
+    write_file(folder.plan, longer.canonical())
+
+    say(f"continuing after round {len(read_closed(folder.out))}; the results so far are in {archive}")
+
+
+def _check_epsilon(folder: Folder, plan: Plan) -> None:
+    """Refuse where the noise may depend on the number of rounds: earlier rounds then had too little."""
+    from fedward_node.gateway.ledger import Ledger
+
+    settings = plan.training.differential_privacy
+    ledgers = [folder.gateway(site) / "ledger.db" for site in plan.sites]
+    if settings and settings.target_epsilon:
+        why = f"its noise spends the promised ε = {settings.target_epsilon:g} by round {plan.rounds.count}"
+    elif not settings and any(Ledger(path).reported(plan.data.dataset) for path in ledgers if path.exists()):
+        why = "its program reports an ε, and the job has no fixed training.differentialPrivacy.noiseMultiplier"
+    else:
+        return
+    raise InputError(f"{folder.out}: cannot take more rounds: {why}; train anew in another --out")
+
+
+def _archive(folder: Folder, plan: Plan) -> Path:
+    archive = folder.out / EARLIER / f"rounds-{plan.rounds.count}"
+    if archive.exists():
+        return archive
+    draft = Folder(folder.run / EARLIER)
+    remove(draft.out)
+    draft.run.mkdir(parents=True)
+    shutil.copy2(folder.plan, draft.plan)
+    for path in folder.out.iterdir():
+        if path.is_file():
+            shutil.copy2(path, draft.out)
+        elif path.name in ("bundle", "program", "tables"):
+            shutil.copytree(path, draft.out / path.name)
+    archive.parent.mkdir(exist_ok=True)
+    return draft.out.rename(archive)
+
+
+def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
+    """Yield what a reader of a continued run's results must know: jumps of the schedule, and repeated tests."""
+    optimizer = plan.training.optimizer
+    earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
+    for result in sorted(earlier, key=lambda each: each.rounds_planned):
+        done = result.rounds_done
+        if optimizer.schedule != "constant":
+            detail = (
+                f"the run was continued: up to round {done} the {optimizer.schedule} schedule was that of "
+                f"{result.rounds_planned} rounds, so a new run of {plan.rounds.count} rounds gives another model"
+            )
+            yield Problem(reason=CONTINUED, detail=detail, round=done)
+
+
+def remove(path: Path) -> None:
+    """Delete a file or a folder, if it exists."""
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)

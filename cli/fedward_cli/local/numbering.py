@@ -1,0 +1,97 @@
+"""Choose the folder of a run: `runs/NAME`, `runs/NAME-2`, and so on. A run that has results is never replaced."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from fedward_cli.automatic import with_stored_choices
+from fedward_cli.errors import InputError
+from fedward_cli.job_file import JobFile
+from fedward_cli.local.continuation import longer_plan, remove
+from fedward_cli.results import RESULT, read_result, read_rounds
+from fedward_cli.runs.folder import Folder, has_same_data, is_in_use
+
+RUNS = Path("runs")
+
+
+@contextmanager
+def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> Iterator[Path]:
+    """Yield `out`, or else the folder in which this very job was begun, or else the next number."""
+    if out is not None:
+        yield out
+        return
+    name = job.job.metadata.name
+    existing = _numbered(name)
+    newest_first = [existing[number] for number in sorted(existing, reverse=True)]
+    reusable = [path for path in newest_first if is_run_of(path, job)]
+    reusable += [path for path in newest_first[:1] if _is_false_start(path) and not is_in_use(Folder(path))]
+    if reusable:
+        yield reusable[0]
+        return
+    path = _claim(name, max(existing, default=0) + 1)
+    if newest_first:
+        last = shlex.quote(str(newest_first[0]))
+        hint = f"; to add rounds to {last} instead, use --out {last}" if _adds_rounds(newest_first[0], job) else ""
+        say(f"a new run in {path}{hint}")
+    try:
+        yield path
+    finally:
+        with suppress(OSError):  # it is empty only if the job was refused
+            path.rmdir()
+
+
+def _numbered(name: str) -> dict[int, Path]:
+    pattern = re.compile(rf"{re.escape(name)}(?:-([1-9][0-9]*))?")
+    return {int(match[1] or 1): path for path in RUNS.glob("*") if (match := pattern.fullmatch(path.name))}
+
+
+def _claim(name: str, number: int) -> Path:
+    """Create the first free folder from this number on, so that commands started together get one each."""
+    RUNS.mkdir(exist_ok=True)
+    while True:
+        path = RUNS / (name if number == 1 else f"{name}-{number}")
+        with suppress(FileExistsError):
+            path.mkdir()
+            return path
+        number += 1
+
+
+def is_run_of(path: Path, job: JobFile) -> bool:
+    """Return whether a folder has a run of this job on the same data; a damaged one has not."""
+    folder = Folder(path)
+    try:
+        before = folder.read_plan()
+        explicit = with_stored_choices(job, path) or job
+        return explicit.plan(before.job.uid) == before and has_same_data(folder, explicit)
+    except (OSError, InputError):
+        return False
+
+
+def _adds_rounds(path: Path, job: JobFile) -> bool:
+    try:
+        return longer_plan(Folder(path), with_stored_choices(job, path) or job) is not None
+    except (OSError, InputError):
+        return False
+
+
+def _is_false_start(path: Path) -> bool:
+    """Return whether a local run ended without a single round or score."""
+    try:
+        result = read_result(path)
+        has_results = result.rounds_done or read_rounds(path) or Folder(path).model.exists()
+    except (OSError, InputError):
+        return False
+    return result.state in ("Failed", "Stopped") and not result.fetched and not has_results
+
+
+def clear_false_start(folder: Folder, job: JobFile) -> None:
+    """Free a locked folder in which another plan ended without results. Audit logs and privacy ledgers stay."""
+    if not _is_false_start(folder.out) or is_run_of(folder.out, job):
+        return
+    for path in (folder.aggregator, folder.run / "trainers", folder.attempt, folder.plan, folder.out / RESULT):
+        remove(path)
+    folder.make()

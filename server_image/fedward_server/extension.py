@@ -1,0 +1,54 @@
+"""Prepare an aggregator's state for a plan that differs only by more rounds. No aggregator may run meanwhile."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_protocol.plan import Plan
+from fedward_server import events
+from fedward_server.journal import Journal, read_events
+from fedward_server.models import Models
+from fedward_server.state import replay
+
+
+def obstacle(folder: Path, before: Plan, longer: Plan, now: float) -> str | None:
+    """Return why the job in a state folder cannot take more rounds at Unix time `now`, or None.
+
+    Raises:
+        JournalError: the journal cannot be read.
+    """
+    if not (folder / "journal.db").exists():
+        return "the aggregator's journal is missing"
+    state = replay(longer, _until_last_model(folder, before))
+    if state.ended_early:
+        return f"rounds.patience ran out in round {state.last_round}"
+    if longer.active_deadline_s is not None and now >= state.started_at + longer.active_deadline_s:
+        return "activeDeadlineSeconds have passed since its start"
+    models = Models(folder / "models")
+    for model in (state.latest, state.best):
+        if model is not None and not models.path(model.round).exists():
+            return f"the model of round {model.round} is missing"
+    return None
+
+
+async def extend(folder: Path, before: Plan, longer: Plan) -> None:
+    """Replace the journal by the one that the longer plan would have at this point: without a final evaluation."""
+    history = [
+        event.model_copy(update={"plan": longer.digest()}) if isinstance(event, events.AttemptStarted) else event
+        for event in _until_last_model(folder, before)
+    ]
+    draft = folder / "longer.db"
+    for suffix in (".db", ".db-wal"):
+        draft.with_suffix(suffix).unlink(missing_ok=True)
+    async with Journal(draft) as journal:
+        await journal.open()
+        await journal.append(*history)
+    draft.replace(folder / "journal.db")
+
+
+def _until_last_model(folder: Path, plan: Plan) -> list[events.AnyEvent]:
+    history = list(read_events(folder / "journal.db"))
+    for count, event in enumerate(history, 1):
+        if isinstance(event, events.ModelMade) and event.model.round == plan.rounds.count:
+            return history[:count]
+    return history
