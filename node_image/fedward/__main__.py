@@ -17,6 +17,7 @@ from bdb import BdbQuit
 from pathlib import Path
 
 from fedward.client import VARIABLE, DivergedError, job
+from fedward_protocol.files import is_full
 from fedward_protocol.reasons import Reason, RefusedError
 
 FAILURE = "failure.json"
@@ -59,6 +60,8 @@ def explain(error: Exception) -> RefusedError:
     """Explain why a program failed, by the error's type and place only: its text may name a patient."""
     if isinstance(error, RefusedError):
         return error
+    if is_full(error):
+        return RefusedError(Reason.STORAGE_FULL, "the training program cannot write; the site's log has the details")
     if isinstance(error, ModuleNotFoundError):
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)

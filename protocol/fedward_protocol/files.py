@@ -54,6 +54,11 @@ def replacing(path: Path, mode: int = 0o666) -> Iterator[IO[bytes]]:
         draft.unlink(missing_ok=True)
 
 
+def is_full(error: BaseException) -> bool:
+    """Return whether an error is the operating system's "no space left"."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+
+
 @contextmanager
 def refusing_when_full() -> Iterator[None]:
     """Turn the operating system's "no space left" into a refusal.
@@ -64,7 +69,7 @@ def refusing_when_full() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+        if error.errno and is_full(error):
             raise RefusedError(Reason.STORAGE_FULL, os.strerror(error.errno)) from error
         raise
 

@@ -74,7 +74,7 @@ class Attendance:
         """Yield the site's instruction whenever it changes, and heartbeats; end with the session, or after an abort."""
         job, sent, masked = self._job, None, None
         heartbeat_at = job.clock.now() + HEARTBEAT_S
-        with job.changes.subscribe() as changed:
+        with job.changes.subscribe(session.site) as changed:
             while not session.over.is_set():
                 changed.clear()
                 instruction = instruction_for(job.state, session.site)
@@ -103,6 +103,8 @@ class Attendance:
                     await self._take(session.site, message)
                 except RefusedError as error:
                     count_refusal(self._job, error, session.site, "Attend")
+                    if error.reason is Reason.STORAGE_FULL:
+                        return  # only on a new stream is the site asked again for what could not be recorded
         finally:
             session.over.set()
             self._job.changes.notify()

@@ -93,25 +93,29 @@ class Connections:
 
 
 class ChangeNotifier:
-    """Wakes all subscribers; notifications that a busy subscriber missed count as one."""
+    """Wakes subscribers; notifications that a busy subscriber missed count as one.
+
+    If each site's update woke the streams of all sites, a round's work would grow with the square of their number.
+    """
 
     def __init__(self) -> None:
-        self._subscribers: set[asyncio.Event] = set()
+        self._subscribers: dict[asyncio.Event, str | None] = {}
 
-    def notify(self) -> None:
-        """Wake all subscribers."""
-        for subscriber in self._subscribers:
-            subscriber.set()
+    def notify(self, site: str | None = None) -> None:
+        """Wake all subscribers; for a change that concerns one site, not those of the other sites."""
+        for subscriber, interest in self._subscribers.items():
+            if site is None or interest in (None, site):
+                subscriber.set()
 
     @contextmanager
-    def subscribe(self) -> Iterator[asyncio.Event]:
-        """Return an event that each notification sets; clear it before reading the state."""
+    def subscribe(self, site: str | None = None) -> Iterator[asyncio.Event]:
+        """Return an event that notifications set; clear it before reading the state."""
         subscriber = asyncio.Event()
-        self._subscribers.add(subscriber)
+        self._subscribers[subscriber] = site
         try:
             yield subscriber
         finally:
-            self._subscribers.discard(subscriber)
+            del self._subscribers[subscriber]
 
 
 class Clock:

@@ -27,6 +27,8 @@ INITIAL_MODEL_RETRY_S = 0.1
 """How often the file of the initial model is looked for."""
 
 _AT_ONCE = float("-inf")
+_OF_ONE_SITE = (events.SiteJoined, events.UpdateArrived, events.MaskingPosted)
+"""Events that give no other site anything new to do."""
 
 log = logging.getLogger(__name__)
 
@@ -110,7 +112,7 @@ class Job:
         # A site that joins is logged each time it connects.
         if not isinstance(event, (events.SiteJoined, events.MaskingPosted, events.MaskingStepClosed)):
             log.info(event.kind, extra=_log_fields(event))
-        self.changes.notify()
+        self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
 
     async def run(self, initial: Path) -> None:
         """Move the job on until it is over; `initial` is where the initial model appears."""

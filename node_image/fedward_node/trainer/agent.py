@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib.metadata
+import itertools
 import logging
 import time
 from collections import deque
@@ -27,7 +28,7 @@ from fedward_node.trainer.session import (
 )
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
-from fedward_protocol.files import FileDigest, write_file
+from fedward_protocol.files import FileDigest, refusing_when_full, write_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
@@ -40,6 +41,8 @@ WINDOW_S = 60.0
 """The throughput is an average over this time."""
 REPORT_FAILURE_S = 60.0
 """How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
+_SLOWER_FOR_TASKS = 30
+"""Repeating a task starts the program again, so the longest pause is this many times that between calls."""
 
 _log = logging.getLogger(__name__)
 
@@ -177,18 +180,31 @@ class Agent:
             await _cancel(work, receiving)
 
     async def _follow(self, instruction: Instruction) -> None:
-        try:
-            match instruction:
-                case pb.Train():
-                    await self._train(instruction)
-                case pb.Evaluate():
-                    self._session.send(await self._evaluate(instruction))
-                case pb.Wait():
-                    self._report(0, "wait")
-        except RefusedError as refused:
-            if decide(refused.reason) is Decision.LEAVE_JOB:
-                raise
-            _log.warning("this round's work is lost: %s", refused, extra={"reason": refused.reason.value})
+        """Carry out an instruction; after a full disk again, because the hub does not repeat it."""
+        backoff = Backoff(self._backoff.first, self._backoff.cap * _SLOWER_FOR_TASKS)
+        for failures in itertools.count(1):
+            try:
+                with refusing_when_full():
+                    await self._carry_out(instruction)
+                return
+            except RefusedError as refused:
+                decision = decide(refused.reason)
+                if decision is Decision.LEAVE_JOB:
+                    raise
+                if decision is Decision.SKIP_ROUND:
+                    _log.warning("this round's work is lost: %s", refused, extra={"reason": refused.reason.value})
+                    return
+                _log.warning("this round's work is repeated: %s", refused, extra={"reason": refused.reason.value})
+            await asyncio.sleep(backoff.after(failures))
+
+    async def _carry_out(self, instruction: Instruction) -> None:
+        match instruction:
+            case pb.Train():
+                await self._train(instruction)
+            case pb.Evaluate():
+                self._session.send(await self._evaluate(instruction))
+            case pb.Wait():
+                self._report(0, "wait")
 
     async def _train(self, instruction: pb.Train) -> None:
         logs.about(round=instruction.round)

@@ -274,6 +274,7 @@ class ProgramProcess:
         return next(Cases(**each["cases"]) for each in self._connected if each["is_main"])
 
     async def _launch(self) -> None:
+        arguments = command(self._plan, self._state / "program")  # first: on a full disk it leaves nothing open
         # Unix sockets take a path of about 100 characters at most, so this cannot be in the state folder.
         self._folder = Path(tempfile.mkdtemp(prefix="fedward-"))
         socket, job = self._folder / "agent.sock", self._folder / "job.json"
@@ -281,7 +282,7 @@ class ProgramProcess:
         self._messages, self._connections, self._connected = asyncio.Queue(), {}, []
         self._server = await asyncio.start_unix_server(self._receive, socket, limit=_LONGEST_MESSAGE)
         self._process = await asyncio.create_subprocess_exec(
-            *command(self._plan, self._state / "program"),
+            *arguments,
             stdin=asyncio.subprocess.DEVNULL,
             env=_environment(job),
         )
