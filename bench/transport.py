@@ -240,7 +240,7 @@ async def _follow(folder: Folder, site: str, address: str, update: Path, through
         options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name))
         own = rpc.channel_credentials(Credentials.read(certificates))
         channel = grpc.aio.secure_channel(address, own, options=options)
-        client._channel = lambda: channel  # type: ignore[method-assign]
+        client._channel = lambda **_: channel  # type: ignore[method-assign]
     job, digest = pb.JobRef(uid=plan.job.uid, attempt=1), digest_file(update)
     hello = pb.Hello(
         job=job,

@@ -71,6 +71,13 @@ class EvaluationLimits(Frozen):
     train_alone: bool = Field(True, description="Admit jobs with evaluation.trainAlone")
 
 
+class Bandwidth(Frozen):
+    """Limits for the transfers of all jobs together."""
+
+    upload_mbps: int | None = Field(None, ge=1, le=100_000, description="Megabits per second to the hub")
+    download_mbps: int | None = Field(None, ge=1, le=100_000, description="Megabits per second from the hub")
+
+
 class Approval(Frozen):
     """Who approved a job at the hospital, and when."""
 
@@ -116,6 +123,7 @@ class JobToken(Frozen):
     exports: Annotated[tuple[Export, ...], Field(max_length=2)] = ()
     """What the gateway passes on of the trainer's throughput."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
+    bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
     not_before: AwareDatetime
     expires: AwareDatetime
 

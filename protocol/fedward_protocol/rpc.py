@@ -35,6 +35,8 @@ CHANNEL_OPTIONS: Options = (
     ("grpc.initial_reconnect_backoff_ms", 200),
     # No min_reconnect_backoff_ms: despite its name, it limits the time for TCP, proxy, TLS and HTTP/2 together.
     ("grpc.max_reconnect_backoff_ms", 5_000),
+    # Channels to one address would otherwise share a connection, on which heartbeats queue behind models.
+    ("grpc.use_local_subchannel_pool", 1),
 )
 """For a client's channel; add ("grpc.ssl_target_name_override", name) where the address is not the server's name."""
 

@@ -34,15 +34,18 @@ from fedward_server.messages import (
     read_release,
     read_report,
 )
+from fedward_server.slots import Slot, Slots
 from fedward_server.state import JobState
 from fedward_server.uploads import Upload
 
 TRANSFERS = 8
 """Transfers that run at a time in each direction: they bound the memory, however many sites there are."""
+SLOW_TRANSFERS = 24
+"""Further transfers in each direction, over links too slow to fill a buffer."""
 CHUNK_WAIT_S = 60.0
 """An upload that sends no chunk for so long makes room for another."""
 RESUME_BYTES_PER_S = 10_000_000
-"""When an upload resumes, its gateway first receives the earlier part again from the trainer, at least this fast."""
+"""After a restart, a gateway first receives the earlier part of an upload again, at least this fast."""
 
 
 class Transfers:
@@ -50,8 +53,8 @@ class Transfers:
 
     def __init__(self, job: Job) -> None:
         self._job = job
-        self._downloads = asyncio.Semaphore(TRANSFERS)
-        self._uploads = asyncio.Semaphore(TRANSFERS)
+        self._downloads = Slots(TRANSFERS, SLOW_TRANSFERS)
+        self._uploads = Slots(TRANSFERS, SLOW_TRANSFERS)
 
     async def fetch_model(self, request: pb.FetchModelRequest, context: Context) -> None:
         """Send a model's chunks."""
@@ -67,9 +70,10 @@ class Transfers:
         compression: Compression = "zstd" if wants_zstd else "none"
         # Opened before the first chunk: a model that is deleted meanwhile is still sent to its end.
         with job.models.path(model.round).open("rb") as file:
-            async with self._downloads:
+            async with self._downloads.take() as slot:
                 for chunk in read_chunks(file, request.offset, compression):
-                    yield chunk
+                    with slot.waiting_for_link():
+                        yield chunk
                     if site:
                         job.connections.of(site).bytes_down += len(chunk)
                         job.connections.seen(site, job.clock.now())
@@ -96,7 +100,7 @@ class Transfers:
                     await context.write(answer)
 
         async def dismissed() -> None:
-            with job.changes.subscribe() as changed:
+            with job.changes.subscribe(site) as changed:
                 while site not in job.state.dismissed_sites:
                     changed.clear()
                     await changed.wait()
@@ -129,21 +133,27 @@ class Transfers:
             check_job(header.job, job.state)
             if not is_acknowledged(header, job.state):
                 check_header(header, job.state, largest_update_nbytes(job.layout))
-                async with self._uploads:
+                async with self._uploads.take() as slot:
                     upload = await asyncio.to_thread(self._open_upload, header)
                     yield pb.UpdateReply(resume_from=upload.offset)
-                    if not await self._receive_chunks(header, upload, parts):
+                    if not await self._receive_chunks(header, upload, parts, slot):
                         return
-                    await asyncio.to_thread(_verify, upload, job.layout, job.plan.aggregation.is_secure)
-                try:
-                    await job.record(partial(_arrived, header, started))
-                except RefusedError:
-                    upload.reopen()
-                    raise
+                    # Shielded: checking gigabytes may take longer than a bad link holds.
+                    await asyncio.shield(self._accept(header, upload, started))
             yield pb.UpdateReply(receipt=receipt)
         except RefusedError as error:
             count_refusal(job, error, header.site, "SubmitUpdate")
             yield pb.UpdateReply(refusal=to_message(error))
+
+    async def _accept(self, header: pb.UpdateHeader, upload: Upload, started: float) -> None:
+        """Check a complete update and record its arrival."""
+        job = self._job
+        await asyncio.to_thread(_verify, upload, job.layout, job.plan.aggregation.is_secure)
+        try:
+            await job.record(partial(_arrived, header, started))
+        except RefusedError:
+            upload.reopen()
+            raise
 
     def _open_upload(self, header: pb.UpdateHeader) -> Upload:
         # The end of the round writes the next model, and the optimiser's moments of the same size.
@@ -153,7 +163,7 @@ class Transfers:
         )
 
     async def _receive_chunks(
-        self, header: pb.UpdateHeader, upload: Upload, parts: AsyncIterator[pb.UpdatePart]
+        self, header: pb.UpdateHeader, upload: Upload, parts: AsyncIterator[pb.UpdatePart], slot: Slot
     ) -> bool:
         """Write chunks until the update is complete; return False when the stream ends before.
 
@@ -164,7 +174,8 @@ class Transfers:
         while upload.offset < header.nbytes:
             try:
                 async with asyncio.timeout(wait_s):
-                    part = await anext(parts, None)
+                    with slot.waiting_for_link():
+                        part = await anext(parts, None)
             except TimeoutError:
                 return False
             wait_s = CHUNK_WAIT_S

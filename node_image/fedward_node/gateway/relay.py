@@ -20,6 +20,7 @@ from pydantic import JsonValue, ValidationError
 
 from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.bandwidth import Limiter, window_options
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
@@ -155,13 +156,17 @@ def _read_plan(token: JobToken, text: bytes) -> Plan:
 
 @dataclass
 class _Connection:
-    channel: grpc.aio.Channel
+    sessions: grpc.aio.Channel
+    transfers: grpc.aio.Channel
     certificate: Certificate
     calls: int = 0
 
 
 class Aggregators:
     """Connections to aggregators, each shared by all calls and closed after the last one.
+
+    Sessions and transfers have a TCP connection each, so that heartbeats never queue behind a model. A session keeps
+    both open: on a long link a new one costs several round trips.
 
     gRPC keeps the certificate that a channel was opened with. After a renewal new calls get a new channel.
 
@@ -171,48 +176,54 @@ class Aggregators:
 
     def __init__(self, certificate: Callable[[], Certificate]) -> None:
         self._certificate = certificate
-        self._connections: dict[tuple[str, str], _Connection] = {}
+        self._connections: dict[tuple[str, str, rpc.Options], _Connection] = {}
+        self.downloads = Limiter("download")
 
     @asynccontextmanager
-    async def connect(self, token: JobToken) -> AsyncIterator[grpc.aio.Channel]:
+    async def connect(self, token: JobToken, *, for_session: bool = False) -> AsyncIterator[grpc.aio.Channel]:
         """Return a channel to the token's aggregator, through the HTTP proxy in `https_proxy`, if any.
 
         Raises:
             RefusedError: HUB_UNREACHABLE.
         """
-        key, certificate = (token.aggregator, token.aggregator_name), self._certificate()
+        key = (token.aggregator, token.aggregator_name, window_options(token))
+        certificate = self._certificate()
         connection = self._connections.get(key)
         if connection is None or connection.certificate is not certificate:
             connection = self._connections[key] = _open(*key, certificate)
         connection.calls += 1
         try:
-            await _check(connection)
-            yield connection.channel
+            channel = connection.sessions if for_session else connection.transfers
+            await _check(channel, certificate)
+            yield channel
         finally:
             connection.calls -= 1
             if connection.calls == 0:
                 if self._connections.get(key) is connection:
                     del self._connections[key]
-                await connection.channel.close()
+                await connection.sessions.close()
+                await connection.transfers.close()
 
 
-def _open(address: str, name: str, certificate: Certificate) -> _Connection:
+def _open(address: str, name: str, window: rpc.Options, certificate: Certificate) -> _Connection:
     options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name))
-    channel = grpc.aio.secure_channel(address, rpc.channel_credentials(certificate.credentials), options)
-    return _Connection(channel, certificate)
+    credentials = rpc.channel_credentials(certificate.credentials)
+    sessions = grpc.aio.secure_channel(address, credentials, options)
+    transfers = grpc.aio.secure_channel(address, credentials, (*options, *window))
+    return _Connection(sessions, transfers, certificate)
 
 
-async def _check(connection: _Connection) -> None:
+async def _check(channel: grpc.aio.Channel, certificate: Certificate) -> None:
     """Wait for the connection. Only a call that fails reports why there is none; any answer shows that there is one."""
-    if connection.channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY:
+    if channel.get_state(try_to_connect=True) is grpc.ChannelConnectivity.READY:
         return
-    call: object = connection.channel.unary_unary("/grpc.health.v1.Health/Check")
+    call: object = channel.unary_unary("/grpc.health.v1.Health/Check")
     try:
         await cast("Callable[..., Awaitable[bytes]]", call)(b"", timeout=CONNECT_S)
     except grpc.aio.AioRpcError as error:
         if error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED):
             # An aggregator closes the connection without a reason if the site's certificate is not valid.
-            problem = connection.certificate.obstacle(datetime.now(UTC))
+            problem = certificate.obstacle(datetime.now(UTC))
             problem = problem or rpc.explained(error.details() or error.code().name)
             raise RefusedError(Reason.HUB_UNREACHABLE, f"no connection: {problem}") from error
     _log.info("connected to the aggregator")

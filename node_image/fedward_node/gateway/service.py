@@ -117,7 +117,7 @@ class Gateway:
         async with self._authorized(context, "Attend") as token:
             self._metrics.show_budget(token)
             session = Session(token, self._plans, self._masking, self._audit, self._metrics.of(token.job))
-            async with self._aggregators.connect(token) as channel:
+            async with self._aggregators.connect(token, for_session=True) as channel:
                 self._outages.pop(token.job.uid, None)
                 try:
                     async with asyncio.timeout((token.expires - datetime.now(UTC)).total_seconds()):
@@ -140,6 +140,7 @@ class Gateway:
                 try:
                     async for chunk in call:
                         down.inc(len(chunk))
+                        await self._aggregators.downloads.pace(token, len(chunk))
                         await context.write(chunk)
                 finally:
                     call.cancel()

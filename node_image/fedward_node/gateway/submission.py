@@ -22,12 +22,14 @@ from pydantic import TypeAdapter
 
 from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.bandwidth import Limiter
 from fedward_node.gateway.filters import Release, filter_update
 from fedward_node.gateway.keys import derive_key, load_key
 from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
+from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
 from fedward_node.gateway.relay import check_sender, metric_facts
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.files import digest_file, write_file
@@ -41,7 +43,6 @@ from fedward_protocol.tensors import (
     chunk_data,
     header_nbytes,
     largest_update_nbytes,
-    pack_chunk,
 )
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -49,10 +50,7 @@ from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 if TYPE_CHECKING:
     from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
 
-STALL_S = 60.0
-"""An upload is cancelled after so long without a chunk."""
-
-SubmitContext = grpc.aio.ServicerContext[pb.UpdatePart, pb.UpdateReply]
+__all__ = ["STALL_S", "Submissions", "SubmitContext"]
 
 _RELEASE = TypeAdapter(Release)
 _log = logging.getLogger(__name__)
@@ -79,6 +77,8 @@ class Submissions:
         self._ledger = Ledger(state / "ledger.db")
         self._masking, self._audit, self._metrics = masking, audit, metrics
         self._layouts: dict[tuple[str, int], Layout] = {}
+        self._relayed: dict[str, IncomingUpdate] = {}
+        self._uploads = Limiter("upload")
         self._filtering = asyncio.Lock()  # filters need a whole core, and scratch space as large as the model
         for dataset in self._ledger.datasets():
             metrics.show_spent(dataset, self._ledger.spent(dataset), self._ledger.reported(dataset))
@@ -113,7 +113,8 @@ class Submissions:
         if not filters and not is_secure:
             await self._layout(header, channel)  # refuses an update that is too large
             unchanged = Release(header.digest.hex(), header.nbytes)
-            return await self._send(token, plan, header, loss, unchanged, partial(_relay, header, context), channel)
+            chunks = partial(self._relayed_update(header).relay, context)
+            return await self._send(token, plan, header, loss, unchanged, chunks, channel)
 
         encoding = "fp32" if is_secure else plan.transport.encoding
         key = self._release_key(token, header, filters, encoding)
@@ -201,9 +202,13 @@ class Submissions:
             header.masked_samples, header.samples, header.report.steps = release.masked_samples, 0, 0
             # The exact mean would reveal its denominator, the number of steps.
             header.report.train_loss = float(f"{header.report.train_loss:.3g}")
+
+        def paced(offset: int) -> AsyncGenerator[bytes]:
+            return self._uploads.paced(token, chunks(plan.transport.compression, offset))
+
         call = submitter(channel)()
         try:
-            return await send_update(call, header, partial(chunks, plan.transport.compression), metrics.up.inc)
+            return await send_update(call, header, paced, metrics.up.inc)
         except RefusedError as refused:  # the update does not match its header; a part may have left
             await self._audit.write("failure", token, round=header.round, digest=release.digest, reason=refused.reason)
             raise
@@ -222,6 +227,14 @@ class Submissions:
             if folder not in kept:
                 rmtree(folder, ignore_errors=True)
         self._layouts = {key: layout for key, layout in self._layouts.items() if key[0] in jobs}
+        self._relayed = {job: update for job, update in self._relayed.items() if job in jobs}
+
+    def _relayed_update(self, header: pb.UpdateHeader) -> IncomingUpdate:
+        """Return the job's interrupted update if the header announces it again, otherwise a new one."""
+        job = header.job.uid
+        if job not in self._relayed or not self._relayed[job].matches(header):
+            self._relayed[job] = IncomingUpdate(header)
+        return self._relayed[job]
 
     def _job_folder(self, job: str) -> Path:
         # The uid comes from the hub, so it is not used as a file name.
@@ -270,7 +283,8 @@ class Submissions:
                 old.unlink()
         with tempfile.NamedTemporaryFile(dir=folder, prefix=description.stem, suffix=".raw", delete=False) as file:
             try:
-                async for _, data in _receive(header, context):
+                # In one piece: the noise is derived from the digest, so the file must have exactly that digest.
+                async for _, data in IncomingUpdate(header).receive(context):
                     file.write(data)
             except BaseException:
                 Path(file.name).unlink()  # noqa: ASYNC240 - takes no time
@@ -329,42 +343,3 @@ def _find_stored(description: Path) -> Release | None:
         if description.with_suffix(".receipt").exists():
             return release
     return None
-
-
-async def _relay(
-    header: pb.UpdateHeader, context: SubmitContext, compression: Compression, start: int
-) -> AsyncGenerator[bytes]:
-    """Yield the trainer's update from `start` on as serialised `Chunk` messages."""
-    async for offset, data in _receive(header, context):
-        if rest := data[max(0, start - offset) :]:
-            yield pack_chunk(max(offset, start), rest, compression)
-
-
-async def _receive(header: pb.UpdateHeader, context: SubmitContext) -> AsyncGenerator[tuple[int, bytes]]:
-    """Yield the trainer's update from its beginning, with offsets; the last bytes only if the digest is right."""
-    await context.write(pb.UpdateReply(resume_from=0))
-    offset, sha256 = 0, hashlib.sha256()
-    while offset < header.nbytes:
-        data = await _read_chunk(context, offset)
-        # On the event loop: a chunk takes a millisecond, less than handing it to a thread.
-        sha256.update(data)
-        end = offset + len(data)
-        if not data or end > header.nbytes:
-            raise RefusedError(Reason.TOO_LARGE, "an empty chunk, or more bytes than the header says")
-        if end == header.nbytes and sha256.digest() != header.digest:
-            raise RefusedError(Reason.WRONG_DIGEST)
-        yield offset, data
-        offset = end
-
-
-async def _read_chunk(context: SubmitContext, offset: int) -> bytes:
-    try:
-        async with asyncio.timeout(STALL_S):
-            part = await context.read()
-    except TimeoutError as error:
-        raise RefusedError(Reason.WRONG_OFFSET, f"the trainer stalled after {offset} bytes") from error
-    if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "chunk":
-        raise RefusedError(Reason.MALFORMED, f"no chunk after {offset} bytes")
-    if part.chunk.offset != offset:
-        raise RefusedError(Reason.WRONG_OFFSET, f"a chunk at {part.chunk.offset}, expected at {offset}")
-    return chunk_data(part.chunk)

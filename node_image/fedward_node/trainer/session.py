@@ -18,9 +18,10 @@ import grpc
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol import job_token, rpc
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.files import is_full
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import Compression, chunk_data
+from fedward_protocol.tensors import CHUNK, Compression, chunk_data
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -59,7 +60,8 @@ class GatewayClient:
     ) -> None:
         self._address, self._authorities, self._token, self._compression = address, authorities, token, compression
         self._options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name))
-        self._channels: dict[bytes, grpc.aio.Channel] = {}
+        self._channels: dict[tuple[bytes, bool], grpc.aio.Channel] = {}
+        self._part: _PartDigest | None = None
         self._verified: set[Path] = set()
         self._silences: set[asyncio.Timeout] = set()
 
@@ -78,12 +80,12 @@ class GatewayClient:
 
     def attend(self, token: bytes) -> AttendCall:
         """Open an `Attend` stream."""
-        stub: FederationAsyncStub = FederationStub(self._channel())
+        stub: FederationAsyncStub = FederationStub(self._channel(for_session=True))
         return stub.Attend(metadata=_metadata(token))
 
     @contextlib.asynccontextmanager
     async def until_silent(self) -> AsyncIterator[None]:
-        """Time out after `SILENCE_S` without a chunk: on a slow link, heartbeats queue behind a model."""
+        """Time out after `SILENCE_S` without a chunk: older gateways queue heartbeats behind a model."""
         async with asyncio.timeout(SILENCE_S) as silence:
             self._silences.add(silence)
             try:
@@ -107,10 +109,8 @@ class GatewayClient:
         if path in self._verified:
             return
         part = _reopen(path)
-        with part.open("a+b") as file:
-            file.seek(0)
-            # On the event loop: a chunk takes about a millisecond, less than handing it to a thread.
-            sha256 = hashlib.file_digest(file, "sha256")
+        hashed = await self._digest_so_far(part)
+        with part.open("ab") as file:
             offset = file.tell()
             if offset < model.nbytes:
                 accept = [self._compression] if self._compression != "none" else []
@@ -121,10 +121,11 @@ class GatewayClient:
                     if chunk.offset != offset:
                         raise RefusedError(Reason.WRONG_OFFSET, f"chunk at {chunk.offset}, expected {offset}")
                     data = chunk_data(chunk)
-                    sha256.update(data)
                     file.write(data)
+                    hashed.add(data)
                     offset += len(data)
-        if sha256.digest() != model.digest:
+        self._part = None
+        if hashed.sha256.digest() != model.digest:
             if offset >= model.nbytes:
                 part.unlink()
             raise RefusedError(Reason.WRONG_DIGEST, f"model of round {model.round}, {offset} bytes")
@@ -147,13 +148,43 @@ class GatewayClient:
         if reply.WhichOneof("body") == "refusal":
             raise rpc.from_message(reply.refusal)
 
-    def _channel(self) -> grpc.aio.Channel:
-        """Return a channel that trusts the current authorities; earlier calls stay on theirs."""
+    def _channel(self, *, for_session: bool = False) -> grpc.aio.Channel:
+        """Return a channel that trusts the current authorities; earlier calls stay on theirs.
+
+        The session has its own, so that heartbeats never queue behind a model.
+        """
         trusted = self._authorities.read_bytes()
-        if trusted not in self._channels:
+        key = (trusted, for_session)
+        if key not in self._channels:
             credentials = rpc.channel_credentials(trusted)
-            self._channels[trusted] = grpc.aio.secure_channel(self._address, credentials, self._options)
-        return self._channels[trusted]
+            self._channels[key] = grpc.aio.secure_channel(self._address, credentials, self._options)
+        return self._channels[key]
+
+    async def _digest_so_far(self, part: Path) -> _PartDigest:
+        """Return the digest of an incomplete model; only what no earlier call has hashed is read."""
+        with part.open("a+b") as file:
+            if self._part is None or self._part.path != part or self._part.nbytes > file.tell():
+                self._part = _PartDigest(part)
+            hashed = self._part
+            file.seek(hashed.nbytes)
+            while data := file.read(CHUNK):
+                hashed.add(data)
+                await asyncio.sleep(0)  # gigabytes take longer than heartbeats may pause
+        return hashed
+
+
+class _PartDigest:
+    """The SHA-256 of the first `nbytes` of a growing file."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.nbytes = 0
+        self.sha256 = hashlib.sha256()
+
+    def add(self, data: bytes) -> None:
+        # On the event loop: a chunk takes about a millisecond, less than handing it to a thread.
+        self.sha256.update(data)
+        self.nbytes += len(data)
 
 
 def _reopen(path: Path) -> Path:
@@ -223,6 +254,8 @@ def explain(error: Exception) -> RefusedError:
     if isinstance(error, grpc.aio.AioRpcError):
         refused = rpc.from_rpc_error(error)
         return refused or RefusedError(Reason.HUB_UNREACHABLE, rpc.explained(error.details() or error.code().name))
+    if is_full(error):
+        return RefusedError(Reason.STORAGE_FULL, "the trainer's disk")
     return RefusedError(Reason.HUB_UNREACHABLE, str(error) or "the gateway sent nothing")
 
 

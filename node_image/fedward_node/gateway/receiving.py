@@ -1,0 +1,79 @@
+"""Receive a trainer's update and check its digest, also where it arrives over several calls."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections import deque
+from collections.abc import AsyncGenerator
+
+import grpc
+
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import Compression, chunk_data, pack_chunk
+from fedward_protocol.wire import federation_pb2 as pb
+
+STALL_S = 60.0
+"""An upload is cancelled after so long without a chunk."""
+
+SubmitContext = grpc.aio.ServicerContext[pb.UpdatePart, pb.UpdateReply]
+
+_CHECKPOINTS = 1024
+"""More than the chunks that can be on their way to the aggregator when a connection breaks."""
+
+
+class IncomingUpdate:
+    """One update of a trainer, with the state of its digest after each of the latest chunks.
+
+    Without these a resumed upload would begin with reading the earlier part again. That takes longer each time, until
+    a link that breaks often carries nothing new.
+    """
+
+    def __init__(self, header: pb.UpdateHeader) -> None:
+        self._digest = header.digest
+        self._nbytes = header.nbytes
+        self._checkpoints: deque[tuple[int, hashlib._Hash]] = deque(maxlen=_CHECKPOINTS)
+
+    def matches(self, header: pb.UpdateHeader) -> bool:
+        """Return whether the header announces this update."""
+        return (header.digest, header.nbytes) == (self._digest, self._nbytes)
+
+    async def relay(self, context: SubmitContext, compression: Compression, start: int) -> AsyncGenerator[bytes]:
+        """Yield the update from `start` on as serialised `Chunk` messages."""
+        async for offset, data in self.receive(context, start):
+            if rest := data[max(0, start - offset) :]:
+                yield pack_chunk(max(offset, start), rest, compression)
+
+    async def receive(self, context: SubmitContext, start: int = 0) -> AsyncGenerator[tuple[int, bytes]]:
+        """Yield the update from `start` or before, with offsets; the last bytes only if the digest is right."""
+        while self._checkpoints and self._checkpoints[-1][0] > start:
+            self._checkpoints.pop()
+        offset, sha256 = self._checkpoints[-1] if self._checkpoints else (0, hashlib.sha256())
+        await context.write(pb.UpdateReply(resume_from=offset))
+        while offset < self._nbytes:
+            data = await _read_chunk(context, offset)
+            end = offset + len(data)
+            if not data or end > self._nbytes:
+                raise RefusedError(Reason.TOO_LARGE, "an empty chunk, or more bytes than the header says")
+            sha256 = sha256.copy()
+            # On the event loop: a chunk takes a millisecond, less than handing it to a thread.
+            sha256.update(data)
+            if end == self._nbytes and sha256.digest() != self._digest:
+                self._checkpoints.clear()
+                raise RefusedError(Reason.WRONG_DIGEST)
+            self._checkpoints.append((end, sha256))
+            yield offset, data
+            offset = end
+
+
+async def _read_chunk(context: SubmitContext, offset: int) -> bytes:
+    try:
+        async with asyncio.timeout(STALL_S):
+            part = await context.read()
+    except TimeoutError as error:
+        raise RefusedError(Reason.WRONG_OFFSET, f"the trainer stalled after {offset} bytes") from error
+    if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "chunk":
+        raise RefusedError(Reason.MALFORMED, f"no chunk after {offset} bytes")
+    if part.chunk.offset != offset:
+        raise RefusedError(Reason.WRONG_OFFSET, f"a chunk at {part.chunk.offset}, expected at {offset}")
+    return chunk_data(part.chunk)

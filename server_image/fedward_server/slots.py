@@ -1,0 +1,64 @@
+"""Limit the transfers that run at a time, without letting slow links keep the others waiting."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+
+_JUDGED_AFTER_S = 0.5
+_SLOW_CHUNK_S = 0.07
+"""The time of a chunk at 120 Mbit/s."""
+_WAITING_SHARE = 0.9
+
+
+class Slots:
+    """Places for the transfers of one direction.
+
+    A link that is faster than the aggregator fills gRPC's buffers, so few such transfers may run. One that waits for
+    its link holds a chunk or two. It moves to one of the `slow` places, and the next transfer starts.
+    """
+
+    def __init__(self, fast: int, slow: int, clock: Callable[[], float] = time.monotonic) -> None:
+        self.fast = asyncio.Semaphore(fast)
+        self.slow_left = slow
+        self.clock = clock
+
+    @asynccontextmanager
+    async def take(self) -> AsyncIterator[Slot]:
+        """Wait for a place, and keep it until the block ends."""
+        await self.fast.acquire()
+        slot = Slot(self)
+        try:
+            yield slot
+        finally:
+            if slot.is_slow:
+                self.slow_left += 1
+            else:
+                self.fast.release()
+
+
+class Slot:
+    """One transfer's place."""
+
+    def __init__(self, slots: Slots) -> None:
+        self.is_slow = False
+        self._slots = slots
+        self._started = slots.clock()
+        self._waited_s = 0.0
+        self._chunks = 0
+
+    @contextmanager
+    def waiting_for_link(self) -> Iterator[None]:
+        """Time the sending or receiving of one chunk."""
+        began = self._slots.clock()
+        yield
+        now = self._slots.clock()
+        self._waited_s += now - began
+        self._chunks += 1
+        slow_from_s = max(_JUDGED_AFTER_S, _SLOW_CHUNK_S * self._chunks, _WAITING_SHARE * (now - self._started))
+        if self._waited_s >= slow_from_s and not self.is_slow and self._slots.slow_left:
+            self.is_slow = True
+            self._slots.slow_left -= 1
+            self._slots.fast.release()
