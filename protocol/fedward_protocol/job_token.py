@@ -124,6 +124,8 @@ class JobToken(Frozen):
     """What the gateway passes on of the trainer's throughput."""
     approval: Approval | None = Field(None, exclude_if=lambda value: value is None)
     bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
+    keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)
+    """How many delivered models the gateway keeps; its default if None."""
     not_before: AwareDatetime
     expires: AwareDatetime
 

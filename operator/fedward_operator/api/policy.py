@@ -239,6 +239,13 @@ class SitePolicySpec(Resource):
         description="Keeps a trainer's state when its pod ends. If left out, trainers get the default claim only "
         "under a schedule or with model.local; others restart their round",
     )
+    keep_models: int | None = Field(
+        None,
+        ge=0,
+        le=1000,
+        description="Number of completed jobs whose models the site keeps (fedward models); 10 if left out. With 0 it "
+        "receives no more. A change restarts running trainers",
+    )
     privacy: Privacy = Field(Privacy(), description="Protection of every update")
     export: Exported = Field(
         Exported(), description="Other numbers that may leave the hospital. A change restarts running trainers"

@@ -88,6 +88,8 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
         *(job.aggregator.address, job.aggregator.server_name),
         *(policy.privacy, policy.export, started),
     ]
+    if policy.keep_models is not None:  # a session with the earlier number would remove models that are to stay
+        content.append({"keepModels": policy.keep_models})
     text = json.dumps(content, sort_keys=True, default=lambda model: model.model_dump(exclude_defaults=True))
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
@@ -123,6 +125,7 @@ def token_secret(
         min_cases=policy.privacy.min_cases,
         exports=policy.export.metrics,
         approval=find_approval(owner, job),
+        keep_models=policy.keep_models,
         not_before=now - _CLOCK_SKEW,
         expires=now + _TOKEN_LIFE,
     )

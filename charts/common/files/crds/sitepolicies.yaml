@@ -354,6 +354,12 @@ spec:
                     type: string
                     description: StorageClass
                     pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
+              keepModels:
+                type: integer
+                description: Number of completed jobs whose models the site keeps (fedward models); 10 if left out. With 0
+                  it receives no more. A change restarts running trainers
+                minimum: 0
+                maximum: 1000
               privacy:
                 type: object
                 description: Protection of every update
