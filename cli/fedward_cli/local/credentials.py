@@ -62,6 +62,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
             patient_budget=policy.privacy.patient_budget,
             min_cases=policy.privacy.min_cases,
             exports=policy.export.metrics,
+            bandwidth=policy.bandwidth,
             # The run's folder has the model already, but not the sites' local layers.
             keep_models=policy.keep_models if plan.model.local else policy.keep_models or 0,
             not_before=now - timedelta(minutes=5),

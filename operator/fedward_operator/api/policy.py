@@ -24,7 +24,7 @@ from fedward_operator.api.common import (
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
 from fedward_protocol.inspection import Count, Problem
-from fedward_protocol.job_token import EvaluationLimits, Export, PatientBudget
+from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name
 from fedward_protocol.statistics import Statistics
 
@@ -233,6 +233,9 @@ class SitePolicySpec(Resource):
         None, description="PriorityClass of trainers; replaces the one that a job requests"
     )
     concurrency: int = Field(1, ge=1, le=256, description="Maximum number of running trainers")
+    bandwidth: Bandwidth | None = Field(
+        None, description="Limits for the transfers of all jobs together. A change restarts running trainers"
+    )
     schedule: Schedule | None = Field(None, description="When trainers may run; always if left out")
     state_volume: StateVolume | None = Field(
         None,

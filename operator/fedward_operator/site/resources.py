@@ -90,6 +90,8 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
     ]
     if policy.keep_models is not None:  # a session with the earlier number would remove models that are to stay
         content.append({"keepModels": policy.keep_models})
+    if policy.bandwidth is not None:
+        content.append(policy.bandwidth)
     text = json.dumps(content, sort_keys=True, default=lambda model: model.model_dump(exclude_defaults=True))
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
@@ -124,6 +126,7 @@ def token_secret(
         patient_budget=policy.privacy.patient_budget,
         min_cases=policy.privacy.min_cases,
         exports=policy.export.metrics,
+        bandwidth=policy.bandwidth,
         approval=find_approval(owner, job),
         keep_models=policy.keep_models,
         not_before=now - _CLOCK_SKEW,

@@ -281,6 +281,20 @@ spec:
                 default: 1
                 minimum: 1
                 maximum: 256
+              bandwidth:
+                type: object
+                description: Limits for the transfers of all jobs together. A change restarts running trainers
+                properties:
+                  uploadMbps:
+                    type: integer
+                    description: Megabits per second to the hub
+                    minimum: 1
+                    maximum: 100000
+                  downloadMbps:
+                    type: integer
+                    description: Megabits per second from the hub
+                    minimum: 1
+                    maximum: 100000
               schedule:
                 type: object
                 description: When trainers may run; always if left out
