@@ -37,7 +37,7 @@ def write_labels(path: Path, labels: NDArray[Any], grid: Grid) -> None:
     values = values.astype(np.min_scalar_type(highest), copy=False)
     ending = ending_of(path.name)
     if ending in NIFTI:
-        nibabel.save(_nifti(values, grid), path)
+        nibabel.save(nifti_image(values, grid), path)
     elif ending == ".png" and 1 in grid.shape:
         normal = max(axis for axis, size in enumerate(grid.shape) if size == 1)
         Image.fromarray(np.ascontiguousarray(values.squeeze(normal).T)).save(path)
@@ -45,7 +45,8 @@ def write_labels(path: Path, labels: NDArray[Any], grid: Grid) -> None:
         raise ValueError(f"the name of this label map must end in {grid.ending}")
 
 
-def _nifti(values: NDArray[Any], grid: Grid) -> Any:
+def nifti_image(values: NDArray[Any], grid: Grid) -> Any:
+    """Return a NIfTI image with the geometry of a grid, and nothing else in its header."""
     kind: Any = nibabel.Nifti1Image if max(grid.shape) <= np.iinfo(np.int16).max else nibabel.Nifti2Image
     if grid.header is None:
         image = kind(values, grid.affine)
