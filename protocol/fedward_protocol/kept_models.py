@@ -18,9 +18,10 @@ PLAN = "plan.json"
 MODEL = "model.safetensors"
 LOCAL = "local.safetensors"
 SCORES = "scores.json"
+CASES = "cases.csv"
 
-FILES = (PLAN, MODEL, LOCAL, SCORES)
-"""The site's trainer adds the last two, which are not sent to the hub."""
+FILES = (PLAN, MODEL, LOCAL, SCORES, CASES)
+"""The site's trainer adds the last three, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 

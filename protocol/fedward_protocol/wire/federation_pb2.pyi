@@ -713,11 +713,14 @@ class Train(_message.Message):
     MODEL_FIELD_NUMBER: _builtins.int
     EVALUATE_FIELD_NUMBER: _builtins.int
     CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
+    BEST_ROUND_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     evaluate: _builtins.bool
     """evaluate `model` before training, and send the metrics with the update"""
     contributed_round: _builtins.int
     """Only with model.local: the last aggregated round with an update of this site, or 0."""
+    best_round: _builtins.int
+    """only with model.local: of the best model so far, whose local tensors the site keeps"""
     @_builtins.property
     def model(self) -> Global___ModelRef: ...
     def __init__(
@@ -727,10 +730,11 @@ class Train(_message.Message):
         model: Global___ModelRef | None = ...,
         evaluate: _builtins.bool = ...,
         contributed_round: _builtins.int | None = ...,
+        best_round: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "model", b"model", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "best_round", b"best_round", "contributed_round", b"contributed_round", "evaluate", b"evaluate", "model", b"model", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015
@@ -798,22 +802,24 @@ class Finish(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MODEL_FIELD_NUMBER: _builtins.int
-    KEEPS_FILES_FIELD_NUMBER: _builtins.int
-    keeps_files: _builtins.bool
-    """set by a gateway that keeps the model, and takes the trainer's own files for it"""
+    KEPT_FILES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def model(self) -> Global___ModelRef:
         """the best model, or the last where none was evaluated"""
+
+    @_builtins.property
+    def kept_files(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """set by the gateway: the trainer's own files that it keeps with the model"""
 
     def __init__(
         self,
         *,
         model: Global___ModelRef | None = ...,
-        keeps_files: _builtins.bool = ...,
+        kept_files: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["keeps_files", b"keeps_files", "model", b"model"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept_files", b"kept_files", "model", b"model"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
