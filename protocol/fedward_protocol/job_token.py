@@ -126,6 +126,8 @@ class JobToken(Frozen):
     bandwidth: Bandwidth | None = Field(None, exclude_if=lambda value: value is None)
     keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)
     """How many delivered models the gateway keeps; its default if None."""
+    keep_case_scores: bool = Field(False, exclude_if=lambda value: not value)
+    """Whether the gateway keeps the trainer's table of single cases with the model."""
     not_before: AwareDatetime
     expires: AwareDatetime
 

@@ -249,6 +249,11 @@ class SitePolicySpec(Resource):
         description="Number of completed jobs whose models the site keeps (fedward models); 10 if left out. With 0 it "
         "receives no more. A change restarts running trainers",
     )
+    keep_case_scores: bool | None = Field(
+        None,
+        description="Keep the scores of single cases with each model. They name cases, are stored on the gateway's "
+        "volume, and are not sent to the hub. A change restarts running trainers",
+    )
     privacy: Privacy = Field(Privacy(), description="Protection of every update")
     export: Exported = Field(
         Exported(), description="Other numbers that may leave the hospital. A change restarts running trainers"

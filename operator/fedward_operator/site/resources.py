@@ -92,6 +92,8 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
         content.append({"keepModels": policy.keep_models})
     if policy.bandwidth is not None:
         content.append(policy.bandwidth)
+    if policy.keep_case_scores:
+        content.append("keepCaseScores")
     text = json.dumps(content, sort_keys=True, default=lambda model: model.model_dump(exclude_defaults=True))
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
@@ -129,6 +131,7 @@ def token_secret(
         bandwidth=policy.bandwidth,
         approval=find_approval(owner, job),
         keep_models=policy.keep_models,
+        keep_case_scores=bool(policy.keep_case_scores),
         not_before=now - _CLOCK_SKEW,
         expires=now + _TOKEN_LIFE,
     )

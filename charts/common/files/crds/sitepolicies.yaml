@@ -374,6 +374,10 @@ spec:
                   it receives no more. A change restarts running trainers
                 minimum: 0
                 maximum: 1000
+              keepCaseScores:
+                type: boolean
+                description: Keep the scores of single cases with each model. They name cases, are stored on the gateway's
+                  volume, and are not sent to the hub. A change restarts running trainers
               privacy:
                 type: object
                 description: Protection of every update
