@@ -1,4 +1,4 @@
-"""Open a trained model: a run's folder, a downloaded report, or a bundle. Nothing in it is run as code."""
+"""Open a trained model: a run's folder, a downloaded report, a bundle or a site's copy. Nothing in it is run as code."""
 
 from __future__ import annotations
 
@@ -10,10 +10,12 @@ from pathlib import Path
 from pydantic import BaseModel
 
 from fedward_cli.errors import InputError
+from fedward_cli.models.folder import SITE_MODEL, read_folder
 from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
 from fedward_cli.results import parse
 from fedward_cli.runs.folder import Folder
 from fedward_imaging.prediction.description import DESCRIPTION, Description
+from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan
 
 _WEIGHTS = "models/model.safetensors"
@@ -26,12 +28,14 @@ class TrainedModel:
     Attributes:
         run: the folder of its run; None for a bundle alone.
         has_label_names: whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
+        has_local_layers: whether the weights include a site's values of `model.local`.
     """
 
     plan: Plan
     weights: Path
     run: Folder | None = None
     has_label_names: bool = True
+    has_local_layers: bool = False
 
 
 class _Versioned(BaseModel):
@@ -54,12 +58,13 @@ def open_model(path: Path) -> TrainedModel:
     if source.bundle is not None:
         raise InputError(
             f"{path}: was trained by a MONAI bundle of your own, and predict runs no code of bundles; "
-            "use that bundle's inference, with the network from bundle/load.py"
+            f"use that bundle's inference, with the network from bundle/load.py or the weights in {model.weights}"
         )
-    if source.local:
+    if source.local and not model.has_local_layers:
         raise InputError(
             f"{path}: is incomplete, because the trained tensors of model.local ({', '.join(source.local)}) stay at "
-            "each site; train without model.local to get a model that works by itself"
+            "each site; get a site's own model with `fedward models get` (after a local run, with --from "
+            "OUT/run/gateways/SITE), or train without model.local"
         )
     if not model.weights.is_file():
         raise InputError(f"{model.weights}: is missing; let the run finish, or copy its whole folder")
@@ -69,8 +74,10 @@ def open_model(path: Path) -> TrainedModel:
 def _find(path: Path) -> TrainedModel:
     if not path.exists():
         raise InputError(f"{path}: there is no such folder; for a job on a cluster, run `fedward report JOB` first")
-    if path.name == "model.safetensors":
+    if path.name in (MODEL, SITE_MODEL):
         path = path.parent
+    if (path / RECEIPT).exists():
+        return TrainedModel(*read_folder(path), has_local_layers=True)
     run = Folder(path)
     if not _has_plan(run):
         bundle = run.bundle if run.bundle.is_dir() else run.out
@@ -96,8 +103,8 @@ def _delivered(run: Folder, bundle: Path) -> bool:
 def _open_bundle(bundle: Path) -> TrainedModel:
     if not (bundle / "configs").is_dir():
         raise InputError(
-            f"{bundle}: is no model; the first argument is the --out folder of `fedward run` or `fedward report`, "
-            "or the folder `bundle` in it"
+            f"{bundle}: is no model; the first argument is the --out folder of `fedward run`, `fedward report` or "
+            "`fedward models get`, or the folder `bundle` in it"
         )
     file = bundle / DESCRIPTION
     if not file.exists():

@@ -1,0 +1,98 @@
+"""The commands for the models that a hospital has received: `models`, `models get`, `models resend`."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from fedward_cli.commands.terminal import warn
+from fedward_cli.errors import FAILED, InputError, printable
+from fedward_cli.options import Namespace
+
+SiteNamespace = Annotated[
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
+]
+From = Annotated[
+    Path | None,
+    typer.Option("--from", metavar="DIR", help="Read a gateway's state folder, such as a backup, and no cluster."),
+]
+
+
+def register(app: typer.Typer) -> None:
+    """Add the commands."""
+    group = typer.Typer()
+    group.callback(invoke_without_command=True)(models)
+    group.command()(get)
+    group.command()(resend)
+    app.add_typer(group, name="models")
+
+
+def models(
+    context: typer.Context,
+    namespace: SiteNamespace = None,
+    folder: From = None,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the receipts as JSON.")] = False,
+) -> None:
+    """List the models that a hospital has received, the newest first."""
+    if context.invoked_subcommand is not None:
+        if namespace or folder or as_json:
+            raise InputError(f"write the options after `models {context.invoked_subcommand}`")
+        return
+    from fedward_cli.models.listing import show_models
+    from fedward_cli.models.stores import open_store
+
+    listing = open_store(namespace, folder).listing()
+    for name in listing.unreadable:
+        warn(f"warning: the receipt in models/{name} is damaged, or from a newer Fedward; restore it, or upgrade")
+    if as_json:
+        typer.echo(listing.model_dump_json(by_alias=True, indent=2))
+    elif listing.models:
+        typer.echo(printable(show_models(listing.models)))
+    else:
+        typer.echo("This site keeps no model yet. It receives one when a job completes.")
+
+
+def get(
+    name: Annotated[str, typer.Argument(metavar="JOB", help="Name of the job, or its ID in `fedward models`.")],
+    out: Annotated[Path, typer.Option(metavar="DIR", help="A new or empty folder.")],
+    namespace: SiteNamespace = None,
+    folder: From = None,
+    weights: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="The researcher's model.safetensors, if the site has not received it."),
+    ] = None,
+) -> None:
+    """Copy a received model, with the hospital's own scores, into a folder for `fedward predict`.
+
+    Exits with 1 if the hospital's local layers are missing; the other files are still written.
+    """
+    from fedward_cli.models.folder import write_folder
+    from fedward_cli.models.listing import choose_model
+    from fedward_cli.models.stores import open_store
+    from fedward_cli.models.summary import describe
+    from fedward_protocol.kept_models import LOCAL
+
+    store = open_store(namespace, folder)
+    receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
+    typer.echo(printable("\n".join(describe(receipt, out))))
+    if receipt.needs_local and LOCAL not in receipt.files:
+        warn("error: the model is incomplete: the trainer has not handed over its values of model.local; see its log")
+        raise typer.Exit(FAILED)
+
+
+def resend(
+    name: Annotated[str, typer.Argument(metavar="JOB", help="Name of a FederatedJob that has completed.")],
+    site: Annotated[str, typer.Option(metavar="NAME", help="The site that has missed the model.")],
+    namespace: Namespace = None,
+) -> None:
+    """At the hub: print a job that delivers a model to a site that was offline at the end.
+
+    fedward models resend liver --site north -n research | kubectl apply -f -
+    """
+    from fedward_cli.models.resend import delivery_job, find_completed
+    from fedward_cli.yaml_text import dump_all
+
+    job, plan = find_completed(name, namespace)
+    typer.echo(dump_all([delivery_job(job, plan, site)]), nl=False)

@@ -1,0 +1,1 @@
+"""The models that a hospital has received: `fedward models`."""

@@ -1,0 +1,136 @@
+"""The folder of `fedward models get`. It holds weights and plain data, and no file that can be run."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+import shutil
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedward_cli.errors import InputError
+from fedward_cli.models.stores import Store
+from fedward_protocol.files import digest_file, replacing
+from fedward_protocol.kept_models import CASES, FILES, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
+from fedward_protocol.plan import Plan, explain_unreadable
+from fedward_protocol.tensors import read_tensors, write_tensors
+
+SITE_MODEL = "site-model.safetensors"
+"""The delivered model with this site's values of `model.local`."""
+
+_AGAIN = "run `fedward models get` again"
+_NUMBER = re.compile(r"[-+]?\d+(\.\d+)?(e[-+]?\d+)?")
+
+
+def write_folder(store: Store, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
+    """Copy a kept model and check each file. The receipt, which is returned, is written last.
+
+    Args:
+        store: the site's.
+        receipt: of the model.
+        out: a new or empty folder, or an earlier copy of this model.
+        weights: the delivered model from elsewhere, in place of the store's.
+
+    Raises:
+        InputError: the folder is in use, or a file is missing or damaged.
+    """
+    _check_weights(receipt, weights)
+    if out.exists() and not _is_usable(out, receipt):
+        raise InputError(f"--out {out}: contains something else; name a new or empty folder")
+    (out / RECEIPT).unlink(missing_ok=True)
+    receipt = receipt.with_file(MODEL, receipt.model)
+    for name in filter(receipt.files.__contains__, FILES):
+        with replacing(out / name, mode=0o600 if name == CASES else 0o666) as file:
+            if name == MODEL and weights is not None:
+                with weights.open("rb") as source:
+                    shutil.copyfileobj(source, file)
+            else:
+                store.copy(receipt, name, file)
+            file.flush()
+            if not _matches(Path(file.name), receipt.files[name]):
+                remedy = "add --weights with the researcher's copy" if name == MODEL else "use a backup with --from"
+                raise InputError(f"{name} is damaged in the site's store: it has another SHA-256; {remedy}")
+    if CASES in receipt.files:
+        _quote_formulas(out / CASES)
+        receipt = _with_written(receipt, out / CASES)
+    if LOCAL in receipt.files:
+        _merge_local(out)
+        receipt = _with_written(receipt, out / SITE_MODEL)
+    receipt.write(out)
+    return receipt
+
+
+def read_folder(folder: Path) -> tuple[Plan, Path]:
+    """Return the plan and the file with this site's whole model, both checked against the receipt.
+
+    Raises:
+        InputError: one of them is missing or was changed.
+    """
+    try:
+        receipt = Receipt.model_validate_json((folder / RECEIPT).read_bytes())
+    except ValidationError as error:
+        raise InputError(f"{folder / RECEIPT}: is damaged, or from a newer Fedward; {_AGAIN}, or upgrade") from error
+    if receipt.needs_local and LOCAL not in receipt.files:
+        raise InputError(f"{folder}: is incomplete: the site has not kept its values of model.local; train again")
+    weights = SITE_MODEL if receipt.needs_local else MODEL
+    for name in (PLAN, weights):
+        if name not in receipt.files or not _matches(folder / name, receipt.files[name]):
+            raise InputError(f"{folder / name}: is missing, or not the file that the site received; {_AGAIN}")
+    return read_plan(folder), folder / weights
+
+
+def read_plan(folder: Path) -> Plan:
+    try:
+        return Plan.parse((folder / PLAN).read_bytes())
+    except ValidationError as error:
+        raise InputError(f"{folder / PLAN}: {explain_unreadable(error)}") from error
+
+
+def _check_weights(receipt: Receipt, weights: Path | None) -> None:
+    wanted = f"ask the researcher for {MODEL} from `fedward report {receipt.job.name}`"
+    if weights is None and MODEL not in receipt.files:
+        cause = receipt.problem or "the transfer has not ended"
+        raise InputError(f"the site has not received the weights ({cause}); {wanted}, and add --weights FILE")
+    if weights is not None and not _matches(weights, receipt.model):
+        raise InputError(f"--weights {weights}: is no file with the SHA-256 {receipt.model.sha256}; {wanted}")
+
+
+def _is_usable(out: Path, receipt: Receipt) -> bool:
+    return out.is_dir() and (not any(out.iterdir()) or _matches(out / PLAN, receipt.files[PLAN]))
+
+
+def _matches(path: Path, expected: KeptFile) -> bool:
+    return path.is_file() and digest_file(path).digest.hex() == expected.sha256
+
+
+def _with_written(receipt: Receipt, path: Path) -> Receipt:
+    found = digest_file(path)
+    file = KeptFile(sha256=found.digest.hex(), nbytes=found.nbytes, round=receipt.model.round)
+    return receipt.with_file(path.name, file)
+
+
+def _merge_local(folder: Path) -> None:
+    """Write the site's whole model. The trainer's file may replace only the tensors that the plan names."""
+    patterns = read_plan(folder).model.local
+    delivered = read_tensors(folder / MODEL)
+    own = read_tensors(folder / LOCAL)
+    names = {name for name in delivered if any(fnmatchcase(name, pattern) for pattern in patterns)}
+    if own.keys() != names or any(own[name].shape != delivered[name].shape for name in names):
+        raise InputError(f"{folder / LOCAL}: has other tensors than model.local names; report this to the researcher")
+    write_tensors(folder / SITE_MODEL, delivered | own)
+
+
+def _quote_formulas(path: Path) -> None:
+    """Keep a spreadsheet from running what the researcher's code wrote into a table."""
+
+    def as_text(cell: str) -> str:
+        is_formula = cell.lstrip().startswith(("=", "+", "-", "@")) and not _NUMBER.fullmatch(cell)
+        return f"'{cell}" if is_formula else cell
+
+    text = path.read_text(encoding="utf-8-sig", errors="replace")
+    csv.field_size_limit(max(len(text), csv.field_size_limit()))
+    with path.open("w", encoding="utf-8-sig", newline="") as file:
+        csv.writer(file).writerows(map(as_text, row) for row in csv.reader(io.StringIO(text)))

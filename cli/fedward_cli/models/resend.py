@@ -1,0 +1,78 @@
+"""Deliver a model again with a job of no rounds, which passes the site's policy and audit log like any other."""
+
+from __future__ import annotations
+
+import hashlib
+
+from pydantic import BaseModel, ValidationError
+
+from fedward_cli.cluster.kubectl import ClusterError, Object, find, find_job, kubectl
+from fedward_cli.errors import InputError
+from fedward_operator import conditions, naming
+from fedward_protocol.plan import Plan, explain_unreadable
+
+_LONGEST_NAME = 40
+_COPIED = ("seed", "privacy", "resources", "podTemplate", "image", "backoffLimit")
+
+
+def find_completed(name: str, namespace: str | None) -> tuple[Object, Plan]:
+    """Read a FederatedJob that has completed, and its plan.
+
+    Raises:
+        ClusterError: there is no such job, or its plan is gone.
+    """
+    job = find_job(name, namespace, kubectl)
+    if not conditions.holds(job.get("status", {}).get("conditions", ()), "Completed"):
+        raise ClusterError(f"{name} has not completed, so it has delivered no model; see `fedward watch {name}`")
+    stored = find(kubectl, "configmap", naming.plan(name), job["metadata"]["namespace"])
+    if stored is None:
+        raise ClusterError(f"the ConfigMap {naming.plan(name)} with the job's plan is gone; restore it")
+    try:
+        return job, Plan.parse(stored["data"]["plan.json"].encode())
+    except ValidationError as error:
+        raise ClusterError(explain_unreadable(error)) from error
+
+
+def delivery_job(job: Object, plan: Plan, site: str) -> Object:
+    """Return a FederatedJob that has one site evaluate and keep a job's model.
+
+    Its settings are the plan's: `model.auto` would choose others from the statistics of this site alone.
+
+    Raises:
+        InputError: the site was not part of the job, or could not use the model.
+    """
+    name = plan.job.name
+    if site not in plan.sites:
+        raise InputError(f"--site {site}: took no part in {name}, whose sites are {', '.join(plan.sites)}")
+    if plan.model.local:
+        raise InputError(f"{name} has model.local, and another job cannot read the site's values of it; train again")
+    spec = job["spec"]
+    model = {field: value for field, value in spec["model"].items() if field != "auto"}
+    model["initial"] = {"job": name}
+    if plan.model.network is not None:
+        model["network"] = _fields(plan.model.network)
+    evaluation = plan.evaluation.model_copy(update={"external_sites": None, "train_alone": None})
+    return {
+        "apiVersion": job["apiVersion"],
+        "kind": job["kind"],
+        "metadata": {"name": _shortened(f"{name}-for-{site}"), "namespace": plan.job.namespace},
+        "spec": {
+            "model": model,
+            "sites": {"names": [site]},
+            "rounds": {"count": 0},
+            "data": _fields(plan.data),
+            "training": _fields(plan.training),
+            "evaluation": _fields(evaluation),
+            **{field: spec[field] for field in _COPIED if field in spec},
+        },
+    }
+
+
+def _fields(section: BaseModel) -> Object:
+    return section.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+
+def _shortened(name: str) -> str:
+    if len(name) <= _LONGEST_NAME:
+        return name
+    return f"{name[: _LONGEST_NAME - 7]}-{hashlib.sha256(name.encode()).hexdigest()[:6]}"

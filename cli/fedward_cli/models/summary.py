@@ -1,0 +1,43 @@
+"""What `fedward models get` prints about a folder."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedward_cli.models.folder import SITE_MODEL, read_plan
+from fedward_protocol.kept_models import CASES, LOCAL, MODEL, SCORES, Receipt, Scores
+
+_SHOWN_METRICS = 4
+
+
+def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
+    """Yield the model's identity, its scores at this site, and how to use it."""
+    plan = read_plan(folder)
+    yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
+    yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
+    if CASES in receipt.files:
+        yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
+    local = receipt.files.get(LOCAL)
+    if receipt.needs_local and local is None:
+        return
+    if local is not None and local.round > receipt.model.round:
+        yield f"warning: the local layers are those of round {local.round}, so this combination was not evaluated"
+    if plan.model.is_built_in:
+        yield f"Next: fedward predict {shlex.quote(str(folder))} SCANS --out RESULTS"
+    else:
+        yield f"The job has its own code: load {folder / (SITE_MODEL if local else MODEL)} into its network."
+
+
+def _scores(folder: Path, metric: str) -> Iterator[str]:
+    try:
+        splits = Scores.model_validate_json((folder / SCORES).read_bytes()).root
+    except (FileNotFoundError, ValidationError):
+        return
+    for split, scores in splits.items():
+        names = [metric] if metric in scores else sorted(scores)[:_SHOWN_METRICS]
+        shown = (f"{name} {scores[name].mean:.4g} (n = {scores[name].count})" for name in names)
+        yield f"on this site's {split} cases: {', '.join(shown)}"
