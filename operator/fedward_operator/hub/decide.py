@@ -72,6 +72,8 @@ def decide(seen: Observed) -> Decision:
 def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
     started = None if resumes else conditions.read_time(seen.status.get("startTime"))
     limit = seen.spec.active_deadline_seconds
+    if seen.progress is not None and seen.progress.state == "Completed":
+        limit = None  # the aggregator only waits for sites that fetch the model
     left = limit - (seen.now - started).total_seconds() if started and limit else None
     next_attempt = attempt + 1 if resumes or attempt == 0 else attempt
     if left is not None and left <= 0:
