@@ -1,4 +1,4 @@
-"""Open a trained model: a run's folder, a downloaded report, a bundle or a site's copy. Nothing in it is run as code."""
+"""Open a trained model: a run's folder, a downloaded report, a bundle or a site's copy. None of it is run as code."""
 
 from __future__ import annotations
 
