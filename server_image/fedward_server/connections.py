@@ -38,6 +38,10 @@ class Connection:
     refusals: int = 0
     attaches: int = 0
     losses: int = 0
+    delivering_at: float | None = None
+    """When the site last requested or read a model after the job had completed."""
+    is_delivered: bool = False
+    """Whether that transfer has reached its end."""
 
 
 class Connections:

@@ -21,6 +21,8 @@ from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
 from fedward_server.job import Job
 from fedward_server.journal import Journal, JournalError
+from fedward_server.lingering import LINGER_S as LINGER_S  # its released import path
+from fedward_server.lingering import wait_for_sites
 from fedward_server.metrics import Metrics
 from fedward_server.models import Models
 from fedward_server.service import Aggregator
@@ -31,8 +33,8 @@ COMPLETED, UNREADY, FAILED, STOPPED = 0, 1, 3, 143
 """Exit codes. After UNREADY (a port is taken, the journal cannot be read) another start may help; 143 is a shell's for
 what SIGTERM ended."""
 
-LINGER_S, HUB_LINGER_S = 10.0, 600.0
-"""How long sites and the hub have to read the job's end. The hub's operator may be restarting."""
+HUB_LINGER_S = 600.0
+"""How long the hub has to read the job's end. Its operator may be restarting."""
 
 _STOP_S = 1.0
 
@@ -111,7 +113,7 @@ async def _until_over(job: Job, service: Aggregator, initial: Path, stopped: asy
 async def wait_for_readers(job: Job, service: Aggregator) -> None:
     """Wait until the sites and the hub have read the end."""
     ended_at = job.clock.now()
-    await _wait_until(lambda: len(job.connections.away()) == len(job.plan.sites), job, ended_at + LINGER_S)
+    await wait_for_sites(job)
     await _wait_until(service.end_observed.is_set, job, ended_at + HUB_LINGER_S)
 
 

@@ -35,7 +35,7 @@ from fedward_server.messages import (
     read_report,
 )
 from fedward_server.slots import Slot, Slots
-from fedward_server.state import JobState
+from fedward_server.state import JobState, Phase
 from fedward_server.uploads import Upload
 
 TRANSFERS = 8
@@ -68,6 +68,9 @@ class Transfers:
             model = self._find_model(request)
         wants_zstd = job.plan.transport.compression == "zstd" and "zstd" in request.accept_compression
         compression: Compression = "zstd" if wants_zstd else "none"
+        is_delivery = job.state.phase is Phase.COMPLETED
+        recipient = site if is_delivery else None
+        self._note_delivery(recipient, is_delivered=False)
         # Opened before the first chunk: a model that is deleted meanwhile is still sent to its end.
         with job.models.path(model.round).open("rb") as file:
             async with self._downloads.take() as slot:
@@ -77,6 +80,18 @@ class Transfers:
                     if site:
                         job.connections.of(site).bytes_down += len(chunk)
                         job.connections.seen(site, job.clock.now())
+                    self._note_delivery(recipient, is_delivered=False)
+        self._note_delivery(recipient, is_delivered=True)
+
+    def _note_delivery(self, site: str | None, *, is_delivered: bool) -> None:
+        """Record the progress of a transfer for which the completed job's aggregator stays up."""
+        if not site:
+            return
+        connection = self._job.connections.of(site)
+        connection.delivering_at = self._job.clock.now()
+        connection.is_delivered = is_delivered
+        if is_delivered:
+            self._job.changes.notify(site)
 
     def _find_model(self, request: pb.FetchModelRequest) -> events.Model:
         state = self._job.state

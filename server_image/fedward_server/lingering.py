@@ -1,0 +1,35 @@
+"""Keep an ended job's aggregator up while the sites read the end and fetch the delivered model."""
+
+from __future__ import annotations
+
+from fedward_server.connections import wait_for_change
+from fedward_server.job import Job
+
+LINGER_S = 10.0
+"""How long connected sites have to read the end, and to request the model."""
+PAUSE_S = 60.0
+"""After the model's latest chunk: for a gateway to restart and resume, or a trainer to hand over its files."""
+LONGEST_S = 3600.0
+"""No site holds up the end for longer, unless a round may take longer."""
+
+
+async def wait_for_sites(job: Job) -> None:
+    """Wait until each site has left without a transfer to resume, or has used up its time."""
+    ended_at = job.clock.now()
+    latest = ended_at + max(LONGEST_S, job.plan.rounds.deadline_s)
+    with job.changes.subscribe() as changed:
+        while job.clock.now() < (until := min(latest, _needed_until(job, ended_at))):
+            changed.clear()
+            await wait_for_change(job.clock, changed, until)
+
+
+def _needed_until(job: Job, ended_at: float) -> float:
+    times = [ended_at]
+    for site in job.state.expected_sites:
+        connection = job.connections.of(site)
+        is_connected = connection.session is not None
+        if is_connected:
+            times.append(ended_at + LINGER_S)
+        if connection.delivering_at is not None and (is_connected or not connection.is_delivered):
+            times.append(connection.delivering_at + PAUSE_S)
+    return max(times)
