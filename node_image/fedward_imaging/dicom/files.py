@@ -1,0 +1,71 @@
+"""Open DICOM files, on disk or in a zip archive."""
+
+from __future__ import annotations
+
+import os
+import zipfile
+from dataclasses import dataclass
+from functools import lru_cache
+from io import BytesIO
+from pathlib import Path
+from typing import BinaryIO, TypeAlias, cast
+
+_SMALL_MEMBER = 1 << 18
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A file in a zip archive."""
+
+    archive: Path
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.archive}/{self.name}"
+
+
+Source: TypeAlias = Path | Member
+
+
+def open_source(source: Source) -> BinaryIO:
+    """Open a file for reading."""
+    if isinstance(source, Path):
+        return source.open("rb")
+    archive = _archive(source)
+    if size_of(source) <= _SMALL_MEMBER:  # each step back in a member unpacks it again
+        return BytesIO(archive.read(source.name))
+    return cast(BinaryIO, archive.open(source.name))
+
+
+def size_of(source: Source) -> int:
+    """Return a file's size in bytes."""
+    if isinstance(source, Path):
+        return source.stat().st_size
+    return _archive(source).getinfo(source.name).file_size
+
+
+def is_dicom(source: Source) -> bool:
+    """Return whether a file starts like DICOM, with or without the preamble."""
+    if isinstance(source, Path) and not source.is_file():  # opening a pipe would block
+        return False
+    with open_source(source) as file:
+        start = file.read(132)
+    if start[128:] == b"DICM":
+        return True
+    first_elements = (0x00, 0x01, 0x02, 0x05, 0x08, 0x12, 0x16)
+    if len(start) < 132:
+        return False
+    is_little_endian = start[:2] in (b"\2\0", b"\10\0") and start[2] in first_elements and start[3] == 0
+    is_big_endian = start[:3] == b"\0\10\0" and start[3] in first_elements
+    return is_little_endian or is_big_endian
+
+
+def _archive(member: Member) -> zipfile.ZipFile:
+    status = member.archive.stat()
+    # Forked processes must not share a position in the file.
+    return _open_archive(member.archive, (os.getpid(), status.st_mtime_ns, status.st_size))
+
+
+@lru_cache(maxsize=4)
+def _open_archive(path: Path, _version: tuple[int, ...]) -> zipfile.ZipFile:
+    return zipfile.ZipFile(path)

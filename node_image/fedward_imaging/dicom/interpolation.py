@@ -1,0 +1,80 @@
+"""Move voxels to another grid. SciPy is imported late, because most series need none of it."""
+
+from __future__ import annotations
+
+import math
+from functools import lru_cache
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.dicom.geometry import Layout
+from fedward_imaging.io.grids import Grid, distance
+
+
+def is_same_grid(first: Grid, second: Grid) -> bool:
+    """Return whether two grids differ by rounding only."""
+    return first.shape == second.shape and distance(first.affine, second.affine, first.shape) < 0.01
+
+
+def regrid(values: NDArray[Any], source: Grid, target: Grid) -> NDArray[Any]:
+    """Resample a mask by nearest neighbour, or an image linearly to float32, continuing its edge."""
+    from scipy.ndimage import affine_transform
+
+    # SciPy is quickest with the last axis contiguous.
+    reverse = [2, 1, 0, 3]
+    matrix = np.linalg.solve(source.affine, target.affine)[reverse][:, reverse]
+    if values.dtype == bool:
+        matrix[:3, 3] += 1e-4  # ties all fall to one side
+        options: dict[str, Any] = {"order": 0, "mode": "grid-constant"}
+    else:
+        options = {"order": 1, "mode": "nearest", "output": np.float32}
+    return np.asarray(affine_transform(values.T, matrix, output_shape=target.shape[::-1], **options).T)
+
+
+def inside(source: Grid, target: Grid) -> NDArray[np.bool_]:
+    """Return the voxels of `target` whose centres lie in `source`."""
+    return regrid(np.ones(source.shape, bool, order="F"), source, target)
+
+
+def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArray[Any]:
+    """Move tilted or uneven slices (columns, rows, slices) to their grid, keeping their type."""
+
+    @lru_cache(maxsize=2)
+    def shifted(index: int) -> NDArray[np.float32]:
+        image = values[:, :, index].astype(np.float32)
+        left, top, _ = layout.corners[index]
+        image = _shift(image, float(left), layout.grid.shape[0], background)
+        return _shift(image.T, float(top), layout.grid.shape[1], background).T
+
+    result = np.empty(layout.grid.shape, values.dtype, order="F")
+    places = np.interp(np.arange(result.shape[2]), layout.corners[:, 2], np.arange(values.shape[2]))
+    for plane, place in enumerate(places):
+        weight, below = math.modf(place)
+        image = shifted(int(below))
+        if weight:
+            image = image * (1 - weight) + shifted(int(below) + 1) * weight
+        result[:, :, plane] = image if values.dtype.kind == "f" else np.rint(image)
+    return result
+
+
+def _shift(image: NDArray[Any], offset: float, length: int, background: float) -> NDArray[Any]:
+    """Shift along the first axis by cubic convolution; linear weights would blur each slice by another amount."""
+    count = len(image)
+    if count == length:
+        return image
+    start = round(offset)
+    padded = np.pad(image, ((2, 2), (0, 0)), mode="edge")
+    moved = np.zeros_like(image)
+    for tap in range(5):
+        if weight := _catmull_rom(abs(tap - 2 + offset - start)):
+            moved += weight * padded[tap : tap + count]
+    np.clip(moved, image.min(), image.max(), out=moved)
+    return np.pad(moved, ((start, length - start - count), (0, 0)), constant_values=background)
+
+
+def _catmull_rom(away: float) -> float:
+    if away < 1:
+        return 1.5 * away**3 - 2.5 * away**2 + 1
+    return -0.5 * away**3 + 2.5 * away**2 - 4 * away + 2 if away < 2 else 0

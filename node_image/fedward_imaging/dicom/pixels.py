@@ -1,0 +1,208 @@
+"""Decode the stored values of frames, in any transfer syntax."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from pydicom import uid
+from pydicom.dataset import Dataset, FileMetaDataset
+from pydicom.encaps import encapsulate, generate_frames
+from pydicom.pixels.decoders.base import get_decoder
+from pydicom.pixels.utils import pixel_array
+
+from fedward_imaging.dicom.attributes import PIXEL_TAGS, Attributes, transfer_syntax
+from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
+from fedward_imaging.dicom.files import Source, open_source
+
+MOST_PIXELS = 1 << 26
+"""Of one frame: 8,192 × 8,192. A mammogram has half as many at most."""
+MOST_FRAMES = 100_000
+
+_GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
+"""pydicom's plugin for these is under the GPL."""
+_JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
+_WRONG_SIZE = "an image has another size than its header states; export the series again"
+
+
+@dataclass(frozen=True, slots=True)
+class PixelFormat:
+    """How a file stores its pixels; `kind` is NumPy's "u", "i" or "f"."""
+
+    rows: int
+    columns: int
+    frames: int
+    bits_allocated: int
+    bits_stored: int
+    kind: str
+    is_grey: bool
+    is_inverted: bool
+    has_lookup_table: bool
+
+    @property
+    def dtype(self) -> np.dtype[Any]:
+        """The type of a decoded pixel."""
+        return np.dtype(f"<{self.kind}{max(self.bits_allocated // 8, 1)}")
+
+    def check_size(self) -> None:
+        """Refuse a size before memory is allocated for it."""
+        if min(self.rows, self.columns, self.frames) < 1:
+            raise DicomError("an image has no rows, columns or frames; export the series again")
+        if self.rows * self.columns > MOST_PIXELS or self.frames > MOST_FRAMES:
+            raise DicomError(
+                f"a file declares {self.frames:,} frames of {self.columns:,} × {self.rows:,} pixels, and the limit "
+                f"is {MOST_FRAMES:,} frames of {MOST_PIXELS:,} pixels; export it smaller"
+            )
+        if self.bits_allocated not in (1, 8, 16, 32, 64) or self.bits_stored > self.bits_allocated:
+            raise DicomError("an image has an unusual number of bits for each pixel; export it with 8 or 16")
+
+    def check_length(self, length: int) -> None:
+        """Refuse uncompressed pixels whose number of bytes contradicts the header."""
+        excess = length * 8 / self.bits_allocated - self.frames * self.rows * self.columns
+        if excess < 0:
+            raise DicomError(CUT_SHORT)
+        if excess >= max(self.frames * min(self.rows, self.columns), 16):  # more than padding: rows would be sheared
+            raise DicomError(_WRONG_SIZE)
+
+
+def read_format(file: Attributes, pixel_tag: int = PIXEL_TAGS[-1]) -> PixelFormat:
+    """Read the description of a file's pixels."""
+    photometric = file.text("PhotometricInterpretation")
+    integer_kind = "i" if file.integer("PixelRepresentation") else "u"
+    return PixelFormat(
+        rows=file.integer("Rows"),
+        columns=file.integer("Columns"),
+        frames=file.integer("NumberOfFrames") or 1,
+        bits_allocated=file.integer("BitsAllocated"),
+        bits_stored=file.integer("BitsStored", "BitsAllocated"),
+        kind="f" if pixel_tag in PIXEL_TAGS[:2] else integer_kind,
+        is_grey=file.integer("SamplesPerPixel") <= 1 and photometric != "PALETTE COLOR",
+        is_inverted=photometric == "MONOCHROME1",
+        has_lookup_table=bool(file.items("ModalityLUTSequence")),
+    )
+
+
+def read_plain(source: Source, offset: int, pixels: PixelFormat, indices: Iterable[int]) -> Iterator[NDArray[Any]]:
+    """Yield uncompressed little-endian frames (rows, columns) without parsing the file again."""
+    length = pixels.rows * pixels.columns * pixels.dtype.itemsize
+    with open_source(source) as file:
+        for index in indices:
+            file.seek(offset + index * length)
+            yield _stored_bits(np.frombuffer(file.read(length), pixels.dtype), pixels)
+
+
+class Decoder:
+    """The frames of a file that was parsed with its pixels."""
+
+    def __init__(self, file: Attributes, pixels: PixelFormat) -> None:
+        pixels.check_size()
+        self._dataset = file.dataset
+        self._pixels = pixels
+        self._syntax = uid.UID(transfer_syntax(file.dataset))
+        self._streams: list[bytes] = []
+        if pixels.kind != "f" and "PixelData" not in file:
+            raise DicomError(CUT_SHORT)
+        if self._syntax in uid.UncompressedTransferSyntaxes:
+            self._dataset.file_meta.TransferSyntaxUID = self._syntax
+            return
+        self._streams = list(generate_frames(self._dataset.PixelData, number_of_frames=pixels.frames))
+        if len(self._streams) != pixels.frames:
+            raise DicomError(_WRONG_SIZE)
+
+    def frame(self, index: int) -> NDArray[Any]:
+        """Return a frame's stored values (rows, columns)."""
+        if self._streams:
+            return _stored_bits(_decompress(self._streams[index], self._syntax, self._pixels), self._pixels)
+        if self._pixels.bits_allocated == 1:
+            return self._unpack(index)
+        return _stored_bits(pixel_array(self._dataset, index=index, raw=True), self._pixels)
+
+    def _unpack(self, index: int) -> NDArray[np.uint8]:
+        pixels = self._pixels
+        packed = np.frombuffer(self._dataset.PixelData, np.uint8)
+        count = pixels.rows * pixels.columns
+        whole_bytes = -(-count // 8)
+        # Against the standard, some programs start each frame at a byte.
+        excess = len(packed) * 8 - count * pixels.frames
+        is_padded = excess >= 16 and len(packed) - whole_bytes * pixels.frames in (0, 1)
+        if not is_padded:
+            pixels.check_length(len(packed))
+        start, skipped = divmod(index * (whole_bytes * 8 if is_padded else count), 8)
+        bits = np.unpackbits(packed[start : start + whole_bytes + 1], bitorder="little")
+        return bits[skipped : skipped + count].reshape(pixels.rows, pixels.columns)
+
+
+def _stored_bits(values: NDArray[Any], pixels: PixelFormat) -> NDArray[Any]:
+    """Extend the sign and clear the unused bits, in which old scanners keep overlays."""
+    values = values.astype(pixels.dtype, copy=False).reshape(pixels.rows, pixels.columns)
+    unused = pixels.bits_allocated - pixels.bits_stored
+    return values << unused >> unused if unused and pixels.kind != "f" else values
+
+
+def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[Any]:
+    if syntax in uid.JPEG2000TransferSyntaxes:
+        syntax = uid.JPEG2000  # Pillow's decoder also reads the high-throughput variants
+    elif syntax not in (*uid.JPEGTransferSyntaxes, *uid.JPEGLSTransferSyntaxes, uid.RLELossless):
+        raise DicomError(f"the compression {syntax.name} is not supported; export the series uncompressed")
+    if syntax != uid.RLELossless:
+        # Decoders allocate what the stream declares, and fill a short stream with grey.
+        if _declared_size(stream, syntax) != (pixels.rows, pixels.columns):
+            raise DicomError(_WRONG_SIZE)
+        if b"\xff\xd9" not in stream.rstrip(b"\0")[-16:]:
+            raise DicomError(CUT_SHORT)
+    image = _bare_image(stream, syntax, pixels)
+    if syntax in _GDCM_SYNTAXES:
+        return _decompress_with_gdcm(image)
+    return get_decoder(syntax).as_array(image, raw=True)[0]
+
+
+def _declared_size(stream: bytes, syntax: uid.UID) -> tuple[int, ...]:
+    if syntax == uid.JPEG2000:
+        right, bottom, left, top = struct.unpack_from(">4I", stream, stream.index(b"\xff\x4f\xff\x51") + 8)
+        return bottom - top, right - left
+    position = 0
+    while (marker := stream[position + 1]) not in _JPEG_FRAME_MARKERS:
+        if marker == 0xFF:  # a fill byte
+            position += 1
+        elif marker == 0xD8:  # the start of the image has no length
+            position += 2
+        else:
+            position += 2 + int.from_bytes(stream[position + 2 : position + 4])
+    return struct.unpack_from(">2H", stream, position + 5)
+
+
+def _bare_image(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> Dataset:
+    """Wrap one frame without identifiers, and without anything that makes a decoder rescale or invert it."""
+    image = Dataset()
+    image.file_meta = FileMetaDataset()
+    image.file_meta.TransferSyntaxUID = syntax
+    image.SOPClassUID = uid.SecondaryCaptureImageStorage
+    image.SOPInstanceUID = "2.25.1"
+    image.SamplesPerPixel = 1
+    image.PhotometricInterpretation = "MONOCHROME2"
+    image.Rows = pixels.rows
+    image.Columns = pixels.columns
+    image.BitsAllocated = max(pixels.bits_allocated, 8)
+    image.BitsStored = pixels.bits_stored
+    image.HighBit = pixels.bits_stored - 1
+    image.PixelRepresentation = int(pixels.kind == "i")
+    image.add_new("PixelData", "OB", encapsulate([stream]))
+    return image
+
+
+def _decompress_with_gdcm(image: Dataset) -> NDArray[Any]:
+    import SimpleITK
+
+    try:
+        with TemporaryDirectory() as folder:
+            path = Path(folder, "frame.dcm")
+            image.save_as(path, enforce_file_format=True)
+            return np.asarray(SimpleITK.GetArrayFromImage(SimpleITK.ReadImage(path, imageIO="GDCMImageIO")))
+    except OSError as error:
+        raise DicomError("decoding JPEG needs a temporary file; set TMPDIR to a writable folder") from error

@@ -1,0 +1,37 @@
+"""The images that a SEG or RTSTRUCT was drawn on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from fedward_imaging.dicom.attributes import Attributes
+from fedward_imaging.dicom.series import Series
+
+UNRELATED, SAME_FRAME_OF_REFERENCE, REFERENCED = range(3)
+
+
+@dataclass(frozen=True, slots=True)
+class References:
+    """UIDs, of which an anonymiser may have left any kind stale."""
+
+    series_uids: frozenset[str]
+    sop_uids: frozenset[str]
+    frames_of_reference: frozenset[str]
+
+    def match(self, series: Series) -> int:
+        """Return REFERENCED (2), SAME_FRAME_OF_REFERENCE (1) or UNRELATED (0)."""
+        if series.info.kind != "image":
+            return UNRELATED
+        if self.sop_uids & series.sop_uids:
+            return REFERENCED
+        if series.is_radiograph:  # the others of its series are other views
+            return UNRELATED
+        if series.info.series_uid in self.series_uids:
+            return REFERENCED
+        return SAME_FRAME_OF_REFERENCE if series.info.frame_of_reference in self.frames_of_reference else UNRELATED
+
+
+def uids(items: Iterable[Attributes], keyword: str) -> frozenset[str]:
+    """Collect the values of an attribute that are not empty."""
+    return frozenset(item.text(keyword) for item in items) - {""}

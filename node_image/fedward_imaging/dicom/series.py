@@ -1,0 +1,86 @@
+"""Group files into series, whatever their names and folders."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from numpy.typing import NDArray
+
+from fedward_imaging.dicom.attributes import read_attributes
+from fedward_imaging.dicom.frames import SCOUT_TYPES, Frame
+from fedward_imaging.dicom.headers import RADIOGRAPHS, Header, SeriesInfo
+from fedward_imaging.dicom.pixels import Decoder, read_plain
+
+
+class Slice(NamedTuple):
+    """A frame and its file."""
+
+    header: Header
+    frame: Frame
+
+
+@dataclass(frozen=True, slots=True)
+class Series:
+    """The files of a series. Each SEG, RTSTRUCT and radiograph counts as a series, with its own UID as `key`."""
+
+    key: str
+    info: SeriesInfo
+    headers: tuple[Header, ...]
+
+    @property
+    def is_scout(self) -> bool:
+        """Whether all images are marked as made for planning the scan."""
+        return all(SCOUT_TYPES.intersection(header.info.image_type) for header in self.headers)
+
+    @property
+    def is_scan(self) -> bool:
+        """Whether this is a scan, even a damaged one, and no scout, screenshot, report or label."""
+        if self.info.kind != "image" or self.is_scout:
+            return False
+        if any(header.damage for header in self.headers):
+            return True
+        frames = [frame for header in self.headers if header.format.is_grey for frame in header.frames]
+        return any(self.is_radiograph or frame.is_cross_section for frame in frames)
+
+    @property
+    def is_radiograph(self) -> bool:
+        """Whether this is one projection, which has no place in the patient."""
+        return self.info.modality in RADIOGRAPHS and self.headers[0].format.frames == 1
+
+    @property
+    def sop_uids(self) -> frozenset[str]:
+        """The UIDs of the files."""
+        return frozenset(header.sop_uid for header in self.headers)
+
+
+def group_series(headers: Iterable[Header]) -> list[Series]:
+    """Group headers and drop further copies of a file. The result does not depend on their order."""
+    groups: dict[str, list[Header]] = defaultdict(list)
+    for header in headers:
+        stands_alone = header.info.kind in ("seg", "rtstruct") or header.info.modality in RADIOGRAPHS
+        groups[header.sop_uid if stands_alone else header.info.series_uid].append(header)
+    return [_series(key, groups[key]) for key in sorted(groups)]
+
+
+def stored_values(header: Header, indices: Iterable[int]) -> Iterator[NDArray[Any]]:
+    """Yield frames (rows, columns) of a file as they are stored."""
+    if header.pixel_offset is not None and header.format.bits_allocated > 1:
+        return read_plain(header.source, header.pixel_offset, header.format, indices)
+    return map(Decoder(read_attributes(header.source, pixels=True), header.format).frame, indices)
+
+
+def _series(key: str, headers: list[Header]) -> Series:
+    # Philips stores presentation states and raw data in the series of their images.
+    headers = [header for header in headers if header.info.kind == "image"] or headers
+    intact = {header.sop_uid for header in headers if not header.damage}
+    distinct: dict[object, Header] = {}
+    for header in sorted(headers, key=lambda each: (each.sop_uid, each.pixel_offset is None, str(each.source))):
+        if not (header.damage and header.sop_uid in intact):
+            # Some anonymisers give all files one UID.
+            distinct.setdefault((header.sop_uid, header.info.patient_id, header.frames), header)
+    kept = tuple(distinct.values())
+    [(info, _)] = Counter(header.info for header in kept).most_common(1)
+    return Series(key, info, kept)

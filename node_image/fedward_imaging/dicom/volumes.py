@@ -1,0 +1,155 @@
+"""Read the voxels of a stack, in their physical unit and on a rectangular grid."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.dicom.attributes import read_attributes
+from fedward_imaging.dicom.errors import DicomError, parsing
+from fedward_imaging.dicom.files import Source
+from fedward_imaging.dicom.interpolation import inside, is_same_grid, regrid, straighten
+from fedward_imaging.dicom.pet import stored_unit, suv_factor
+from fedward_imaging.dicom.series import Slice, stored_values
+from fedward_imaging.dicom.stacks import Stack
+from fedward_imaging.io.grids import Grid
+
+_AIR = -1024
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A scan.
+
+    Attributes:
+        values: (X, Y, Z) in Fortran order; 16-bit integers where they hold the values, otherwise float32.
+        unit: "HU", "SUVbw", the stored unit of a PET, or "".
+        notes: what was corrected or assumed.
+    """
+
+    values: NDArray[Any]
+    grid: Grid
+    unit: str
+    notes: tuple[str, ...] = ()
+
+
+def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
+    """Decode and rescale a stack, and correct tilt and uneven gaps.
+
+    Raises:
+        DicomError: a file is damaged, or a PET cannot be converted although `suv` is set.
+    """
+    with parsing():
+        unit, factor, notes = _unit(stack, suv)
+        values: NDArray[Any] = np.zeros((*stack.layout.size, len(stack.slices)), np.int16, order="F")
+        for index, stored in _decode(stack):
+            image = _physical(stored, stack.slices[index], factor)
+            values = _widened(values, image)
+            values[:, :, index] = image.T
+        if not stack.layout.is_regular:
+            values = straighten(values, stack.layout, _background(values, unit))
+    return Volume(values, stack.grid, unit, stack.notes + notes)
+
+
+def resample(volume: Volume, grid: Grid) -> Volume:
+    """Interpolate a volume linearly on another grid in the same frame of reference.
+
+    Raises:
+        DicomError: the two do not overlap.
+    """
+    if is_same_grid(volume.grid, grid):
+        return Volume(volume.values, grid, volume.unit, volume.notes)
+    covered = inside(volume.grid, grid)
+    share = np.count_nonzero(covered) / covered.size
+    if not share:
+        raise DicomError("the channels show different parts of the body; select series that overlap")
+    values = regrid(volume.values, volume.grid, grid)
+    values[~covered] = _background(volume.values, volume.unit)
+    notes = (f"a channel covers only {share:.0%} of the first one",) if share < 0.95 else ()
+    return Volume(values, grid, volume.unit, volume.notes + notes)
+
+
+def _background(values: NDArray[Any], unit: str) -> float:
+    return max(float(values.min()), _AIR) if unit == "HU" else 0
+
+
+def _unit(stack: Stack, suv: bool) -> tuple[str, float, tuple[str, ...]]:
+    """Return the unit, the factor from rescaled values to it, and notes."""
+    modality = stack.series.info.modality
+    if modality != "PT":
+        return "HU" if modality == "CT" else "", 1, ()
+    first = read_attributes(stack.slices[0].header.source)
+    declared = first.integer("NumberOfSlices")
+    count = len(stack.slices)
+    notes = (f"the series has {count} of the {declared} slices that it declares",) if count < declared else ()
+    if not suv:
+        return stored_unit(first), 1, notes
+    acquired = [frame.moment.acquired for header in stack.series.headers for frame in header.frames]
+    factor = suv_factor(first, acquired)
+    last = read_attributes(stack.slices[-1].header.source)
+    if not np.isclose(suv_factor(last, acquired), factor, rtol=0.01, atol=0):
+        raise DicomError("the slices of the PET differ in unit, dose or start time; export each scan as its own series")
+    return "SUVbw", factor, notes
+
+
+def _decode(stack: Stack) -> Iterator[tuple[int, NDArray[Any]]]:
+    """Yield each slice's index and stored values, reading each file once and forwards."""
+    files: dict[Source, list[int]] = defaultdict(list)
+    for index, each in sorted(enumerate(stack.slices), key=lambda pair: pair[1].frame.index):
+        files[each.header.source].append(index)
+    for indices in files.values():
+        frames = [stack.slices[index].frame.index for index in indices]
+        yield from zip(indices, stored_values(stack.slices[indices[0]].header, frames), strict=True)
+
+
+def _physical(stored: NDArray[Any], each: Slice, factor: float) -> NDArray[Any]:
+    pixels = each.header.format
+    # CT and PET have units; there MONOCHROME1 only asks for a white background on the screen.
+    inverts = pixels.is_inverted and each.header.info.modality not in ("CT", "PT")
+    if pixels.has_lookup_table:
+        values, highest = _look_up(stored, each)
+        return highest - values if inverts else values
+    if inverts:
+        stored = (2**pixels.bits_stored - 1 if pixels.kind == "u" else -1) - stored
+    slope = float(each.frame.slope * factor)
+    intercept = float(each.frame.intercept * factor)
+    if slope == 1 and intercept == 0:
+        return stored
+    is_whole = slope.is_integer() and intercept.is_integer()
+    if is_whole and stored.itemsize <= 2 and max(abs(slope), abs(intercept)) < 2**14:
+        return stored.astype(np.int32) * int(slope) + int(intercept)
+    return stored * slope + intercept
+
+
+def _look_up(stored: NDArray[Any], each: Slice) -> tuple[NDArray[Any], int]:
+    """Apply the modality LUT; return the values and the highest possible one."""
+    file = read_attributes(each.header.source)
+    item = file.first("ModalityLUTSequence").dataset
+    count, first, bits = item.LUTDescriptor
+    table = item.LUTData
+    if isinstance(table, bytes):
+        words = "<u2" if file.dataset.original_encoding[1] else ">u2"
+        table = np.frombuffer(table, "u1" if len(table) == count else words)
+    if each.header.format.kind == "i" and first >= 2**15:
+        first -= 2**16
+    return np.asarray(table, np.int32).take(stored.astype(np.int64) - first, mode="clip"), 2**bits - 1
+
+
+def _widened(values: NDArray[Any], image: NDArray[Any]) -> NDArray[Any]:
+    """Return the volume in a type that also holds `image`."""
+    if values.dtype.kind == "f" or np.can_cast(image.dtype, values.dtype):
+        return values
+    if image.dtype.kind != "f":
+        lowest = int(image.min())
+        highest = int(image.max())
+        limits = np.iinfo(values.dtype)
+        if limits.min <= lowest and highest <= limits.max:
+            return values
+        if lowest >= 0 and highest < 2**16 and values.min() >= 0:
+            return values.view(np.uint16)
+    return values.astype(np.float32)
