@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from fedward_protocol.estimates.predictions import MOST_CLASSES as MOST_CLASSES  # noqa: PLC0414
+from fedward_protocol.estimates.predictions import MOST_CLASSES as MOST_CLASSES
 from fedward_protocol.estimates.predictions import Floats, Predictions, by_class, share_below
 
 MOST_CELLS = 16384
@@ -26,6 +26,9 @@ _BINS_PER_UNIT = 1024
 _LOGITS = (-750, 38)  # just beyond those of the doubles next to 0 and 1
 _MOST_GROUP_CELLS = 512
 _MOST_CASES = 2**32
+
+SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _LOGITS)
+"""Those of exactly 0 and 1, whose cases are truly tied."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,8 +14,8 @@ from statistics import fmean
 import numpy as np
 from numpy.typing import ArrayLike
 
-from fedward_protocol.estimates.histograms import LAST_BIN, Cell, Group, Histogram, probability_at
-from fedward_protocol.estimates.intervals import Estimate, Z, t_quantile, wilson_interval
+from fedward_protocol.estimates.histograms import LAST_BIN, SATURATED_BINS, Cell, Group, Histogram, probability_at
+from fedward_protocol.estimates.intervals import Estimate, Z, wilson_interval
 from fedward_protocol.estimates.means import FEWEST_PATIENTS, Moments, summarise
 from fedward_protocol.estimates.predictions import Floats, by_class, share_below
 
@@ -48,7 +48,10 @@ def per_class(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, list[Histog
 
 
 def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
-    """Return a class's pooled AUC with DeLong's interval on the logit scale, which includes `binning_error`."""
+    """Return a class's pooled AUC. The interval spans DeLong's, on the logit scale and with binning, and Newcombe's.
+
+    DeLong's alone is too short where few pairs are in the wrong order, and has no width where none is.
+    """
     if not _has_both_labels(sites):
         return None
     pool = _Pool(sites)
@@ -56,14 +59,13 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
     patients = min(pool.positive.patients, pool.negative.patients)
     if patients < FEWEST_PATIENTS:
         return Estimate(auc)
-    variance = pool.sampling_variance()
-    if variance < 1e-18 or not 1e-12 < auc < 1 - 1e-12:
-        # Separated or equal scores show no variance. It is at most that of a proportion in the smaller group.
-        return wilson_interval(auc, min(pool.positive.effective_cases, pool.negative.effective_cases))
-    quantile = t_quantile(pool.positive.patients + pool.negative.patients - 2)
-    radius = quantile * math.sqrt(variance + pool.binning_variance()) / (auc * (1 - auc))
-    factor = math.exp(-radius)
-    return Estimate(auc, auc * factor / (auc * factor + 1 - auc), auc / (auc + (1 - auc) * factor))
+    low, high = (_newcombe_limit(auc, end, pool) for end in (0.0, 1.0))
+    if 1e-12 < auc < 1 - 1e-12:
+        error = math.sqrt(pool.sampling_variance() + pool.binning_variance())
+        factor = math.exp(-Z * error / (auc * (1 - auc)))
+        low = min(low, auc * factor / (auc * factor + 1 - auc))
+        high = max(high, auc / (auc + (1 - auc) * factor))
+    return Estimate(auc, low, high)
 
 
 def binning_error(sites: Sequence[Histogram]) -> float:
@@ -167,12 +169,41 @@ class _Pool:
         variance = 0.0
         for own, other in self.directions:
             for group, same_site in zip(own.groups, other.sites, strict=True):
-                elsewhere = np.append(0, np.cumsum(other.total - same_site))
-                for cell in group.cells:
-                    start, stop = _range(cell)
-                    overlapping = float(elsewhere[stop] - elsewhere[start])
-                    variance += cell.cases * overlapping * (overlapping + 2) / 12
+                elsewhere = other.total - same_site
+                variance += sum(_order_variance(cell, elsewhere) for cell in group.cells)
         return max(0.0, variance) / self.pairs**2
+
+
+def _order_variance(cell: Cell, others: Floats) -> float:
+    """Return the variance of the number of pairs in which a case of this cell is above one of `others`."""
+    start, stop = _range(cell)
+    overlapping = others[start:stop]
+    count = float(overlapping.sum())
+    if not count:
+        return 0.0
+    if len(overlapping) == 1:
+        return 0.0 if start - LAST_BIN in SATURATED_BINS else cell.cases * count * (count + 2) / 12
+    # The cell's mean is known, so only the deviation of the ranks from a straight line is uncertain.
+    ranks = _below(overlapping)
+    offsets = np.arange(len(ranks)) - (len(ranks) - 1) / 2
+    deviations = ranks - offsets * (offsets @ ranks) / (offsets @ offsets)
+    return cell.cases * float(deviations.var() + (count + np.mean(overlapping**2)) / 12)
+
+
+def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
+    """Return the true AUC, towards `end`, that the measured one just allows under Hanley and McNeil's variance."""
+    positives = pool.positive.effective_cases
+    negatives = pool.negative.effective_cases
+    allowed = auc
+    for _ in range(40):
+        middle = (allowed + end) / 2
+        shared = ((positives + negatives) / 2 - 1) * ((1 - middle) / (2 - middle) + middle / (1 + middle))
+        variance = middle * (1 - middle) * (1 + shared) / (positives * negatives)
+        if (middle - auc) ** 2 <= Z**2 * variance:
+            allowed = middle
+        else:
+            end = middle
+    return allowed
 
 
 def _has_both_labels(sites: Sequence[Histogram]) -> bool:
