@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from fedward_cli.results import shown_metric
+from fedward_cli.results.metrics import shown_overall
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -36,6 +36,7 @@ class Progress:
 
     Attributes:
         round: the open round, or the last one.
+        metric: the name of `value`; that of a mean of AUCs ends in `_mean_of_sites`.
         value: the job's metric of the last model that all sites evaluated, the mean over their cases.
         outcome: how the job ended; None while it runs.
         started: when this attempt started, in ISO 8601.
@@ -57,7 +58,7 @@ class Progress:
 
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
     """Read the progress of a local run from its aggregator's status."""
-    metric = shown_metric(plan.evaluation.metric, status.metrics)
+    metric, overall = shown_overall(plan.evaluation.metric, status.metrics)
     absent = ", ".join(site.name for site in status.sites if site.state == "Absent")
     waiting = f"waiting for the training programs of {absent}" if status.state == "Waiting" and absent else ""
     means = ((site.name, mean) for site in status.sites for name, mean in site.metrics.items() if name == metric)
@@ -68,8 +69,8 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         message=status.failure.message or waiting,
         round=status.round,
         rounds=plan.rounds.count,
-        metric=metric,
-        value=dict(status.metrics).get(metric),
+        metric=overall,
+        value=dict(status.metrics).get(overall),
         sites=tuple(
             SiteProgress(
                 site.name,

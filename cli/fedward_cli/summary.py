@@ -6,9 +6,13 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-from fedward_cli.report.data import label_scores
-from fedward_cli.results import Result, read_warnings, shown_metric
+from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
+from fedward_cli.report.table import Table
+from fedward_cli.results import MODEL_CARD, TABLES, Result, read_warnings
+from fedward_cli.runs.folder import Folder
 from fedward_protocol.reasons import Reason
+
+_MOST_ROWS = 16
 
 
 def achievements(result: Result, folder: Path) -> Iterator[str]:
@@ -19,29 +23,48 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
         yield result.ended_early
     for site in result.sites if result.rounds_planned == 0 else ():
         means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        yield f"{site.name}: {', '.join(means) or 'no metrics'}"
-    yield from _labels(result)
-    metric = shown_metric(result.metric, result.metrics)
-    if metric in result.metrics:
-        yield f"{metric}: {result.metrics[metric]:.4g}, the mean over the sites"
+        if not site.is_external:
+            yield f"{site.name}: {', '.join(means) or 'no metrics'}"
+    board = scoreboard(result)
+    for split in board:
+        yield from _scores(split, in_detail=split is board[0] or split.split == "external")
+    yield from cautions(board)
     yield f"model:  {folder / 'model.safetensors'}"
     yield f"report: {folder / 'report.html'}"
+    if (folder / MODEL_CARD).exists():
+        yield f"card:   {folder / MODEL_CARD}"
+        yield f"tables: {folder / TABLES}"
+    run = Folder(folder)
+    if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
+        yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
     if result.segmentation:
         yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out labels"
 
 
-def _labels(result: Result) -> Iterator[str]:
-    scores = label_scores(result)
-    if not scores:
+def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:
+    yield f"{split.split}: {split.meaning}"
+    yield from _indented(split.overview())
+    if not in_detail:
         return
-    width = max(len("label"), *(len(each.region) for each in scores))
-    yield f"{'label':{width}}   Dice    HD95  cases"
-    for each in scores:
-        if each.dice is None:
-            yield f"{each.region:{width}}  {each.why_missing}"
-        else:
-            distance = "-" if each.hd95 is None else f"{each.hd95:.1f}"
-            yield f"{each.region:{width}}  {each.dice:.3f}  {distance:>6}  {each.cases:5}"
+    if len(split.sites) > 1:
+        yield from _indented(split.by_site())
+    yield from _indented(split.by_label())
+    if split.unscored:
+        yield f"  {split.unscored}"
+    if gains := split.worth_joining():
+        yield "compared with training alone, on the same test patients"
+        yield from _indented(gains)
+
+
+def _indented(table: Table) -> Iterator[str]:
+    """Yield a table and an empty line. A long one keeps its first rows and its last, which may be a total."""
+    if not table:
+        return
+    header, *rows = table.lines()
+    if len(rows) > _MOST_ROWS:
+        rows[_MOST_ROWS - 2 : -1] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
+    yield from (f"  {line}" for line in (header, *rows))
+    yield ""
 
 
 def problems(result: Result, folder: Path) -> Iterator[str]:

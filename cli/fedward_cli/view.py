@@ -16,6 +16,7 @@ from rich.text import Text
 from fedward_cli.errors import printable
 from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.remaining import RemainingTime, in_words
+from fedward_cli.results.metrics import OF_SITES
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
@@ -76,7 +77,7 @@ class LiveTable(View):
         done = progress.rounds if progress.outcome == "Completed" else max(0, progress.round - 1)
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
-        table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
+        table = Table("site", "state", progress.metric.removesuffix(OF_SITES), "", box=None, padding=(0, 2, 0, 0))
         for site in progress.sites:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
             state = _STAGES.get(site.stage, site.state) + fraction

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 from fedward_cli.cluster.kubectl import JOBS, ClusterError, ForbiddenError, Kubectl, Object, find, find_job, kubectl
 from fedward_cli.progress import Progress, SiteProgress
-from fedward_cli.results import shown_metric
+from fedward_cli.results.metrics import shown_overall
 from fedward_operator import conditions
 from fedward_operator.diagnosis import printable
 
@@ -49,7 +49,7 @@ def of_job(job: Object) -> Progress:
     """Read the progress from a FederatedJob's status."""
     spec, status = job["spec"], job.get("status") or {}
     current = status.get("conditions") or ()
-    metric = shown_metric((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or ())
+    metric, overall = shown_overall((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or {})
     reasons = (("Failed", "True"), ("Admitted", "False"), ("Running", "True"), ("Running", "False"))
     message = next(
         (
@@ -68,8 +68,8 @@ def of_job(job: Object) -> Progress:
         message=message,
         round=status.get("round", 0),
         rounds=status.get("rounds") or (spec.get("rounds") or {}).get("count", 0),
-        metric=metric,
-        value=(status.get("metrics") or {}).get(metric),
+        metric=overall,
+        value=(status.get("metrics") or {}).get(overall),
         sites=tuple(
             SiteProgress(
                 site["name"],

@@ -39,11 +39,20 @@ def watch(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -
 
 def report(
     job: Job,
-    out: Annotated[Path | None, typer.Option(help="Folder for what is fetched. Default: runs/JOB.")] = None,
+    out: Annotated[
+        Path | None,
+        typer.Option(help="Folder for what is fetched (default: runs/JOB), or for a comparison as HTML and CSV."),
+    ] = None,
     namespace: Namespace = None,
     output: Output = Format.TEXT,
+    others: Annotated[
+        list[str] | None, typer.Argument(metavar="[JOB]...", help="More jobs or runs to compare.")
+    ] = None,
 ) -> None:
-    """Write the report of a job that has ended; of a FederatedJob, fetch model, bundle and metrics first."""
+    """Write the report of a job that has ended, or compare several. A FederatedJob's results are fetched first."""
+    if others:
+        _compare([job, *others], out, namespace, output)
+        return
     is_local = is_folder(job, namespace or out)
     if is_local:
         from fedward_cli.report import write_report
@@ -61,6 +70,30 @@ def report(
         typer.echo(written if is_local else f"model:  {model or 'none'}\nreport: {written}")
     else:
         show(output, {"folder": str(folder), "model": model, "report": str(written)})
+
+
+def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:
+    from fedward_cli.report.comparison import Comparison
+    from fedward_cli.results import scores_of
+
+    # A path is a folder even with --namespace, so that local runs can be compared with a cluster's.
+    remote = {job: Path("runs") / job for job in jobs if not is_folder(job, None if "/" in job else namespace)}
+    for job, folder in remote.items():
+        from fedward_cli.cluster.fetch import fetch
+
+        fetch(job, namespace, folder)
+    comparison = Comparison([remote.get(job, Path(job)) for job in jobs])
+    page = str(comparison.write(out)) if out else None
+    if output is not Format.TEXT:
+        runs = zip(comparison.names, comparison.results, strict=True)
+        scores = {name: [each.model_dump(by_alias=True) for each in scores_of(result)] for name, result in runs}
+        show(output, {"scores": scores, "notes": list(comparison.notes()), "report": page})
+        return
+    for table in filter(None, (comparison.scores(), comparison.facts(), comparison.differences())):
+        typer.echo(f"{table}\n")
+    for note in comparison.notes():
+        typer.echo(note)
+    typer.echo(f"report: {page}" if page else "Add --out DIR for a page and a CSV table with each site and label.")
 
 
 def track(

@@ -13,7 +13,9 @@ from fedward_cli.errors import InputError, printable
 from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.report.data import curves, mean_curve
 from fedward_cli.results import RESULT, read_result, read_rounds, shown_metric
+from fedward_cli.results.rounds import pooled_aucs
 from fedward_cli.runs.folder import Folder, is_in_use
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 _POLL_S = 1.0
 _SECONDS = {"s": 1, "m": 60, "h": 3600}
@@ -33,6 +35,7 @@ def read_progress(out: Path) -> Progress:
     records = read_rounds(out)
     metric = shown_metric(result.metric, (name for record in records for name in record.metrics))
     by_site = curves(records, metric)
+    pooled = pooled_aucs(records) if metric == AUC else {}
     state = "Stopped" if result.state == "Running" and not is_running else result.state
     sites = (
         SiteProgress(site.name, site.state or "Attending", round=site.rounds, value=_last(by_site.get(site.name, {})))
@@ -44,8 +47,8 @@ def read_progress(out: Path) -> Progress:
         message=f"{result.failure.reason} {result.failure.detail}" if result.failure else "",
         round=min(result.rounds_done + (result.state == "Running"), result.rounds_planned),
         rounds=result.rounds_planned,
-        metric=metric,
-        value=_last(mean_curve(by_site)),
+        metric=name_of_mean(metric) if len(by_site) > 1 and not pooled else metric,
+        value=_last(pooled or mean_curve(by_site)),
         sites=tuple(sites),
         outcome=None if state == "Running" else state,
         namespace=result.namespace,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from fedward_cli.results import Baselines, Metrics, Result, RoundRecord, mean_over_sites
+from fedward_cli.results import Baselines, Metrics, Result, RoundRecord
 from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
@@ -30,7 +30,7 @@ class Column:
 
 
 def columns(result: Result) -> list[Column]:
-    """Return the metrics of the delivered model: Dice, HD95, then others by name."""
+    """Return the metrics of the delivered model: Dice, HD95, then others by name. Kept as released API."""
     task = result.segmentation
     regions = task.regions if task and not task.is_brats else ()
     in_table_of_labels = {f"{kind}_{region}" for kind in _GROUPS for region in regions}
@@ -60,37 +60,6 @@ def columns(result: Result) -> list[Column]:
     order = list(_HEADINGS.values())
     known.sort(key=lambda each: (each.group, order.index(each.heading) if each.heading in order else len(order)))
     return known + others[:_MAX_OTHER_METRICS]
-
-
-@dataclass(frozen=True, slots=True)
-class LabelScore:
-    """The scores of one region: means over the sites that scored it, and each site's Dice."""
-
-    region: str
-    dice: float | None
-    hd95: float | None
-    cases: int
-    by_site: dict[str, float | None]
-    why_missing: str
-
-
-def label_scores(result: Result) -> list[LabelScore]:
-    """Return the scores of every region of the built-in task; empty for other programs, and before an evaluation."""
-    means = mean_over_sites({site.name: site.metrics for site in result.sites})
-    if result.segmentation is None or not means:
-        return []
-    regions = result.segmentation.regions
-    # Sites report the Dice of all regions that they have, or of none.
-    are_withheld = "dice" in means and not any(f"dice_{region}" in means for region in regions)
-    why = "no score: raise evaluation.maxMetrics" if are_withheld else "no score: no validation case has this label"
-    scores = []
-    for region in regions:
-        name = f"dice_{region}"
-        measured = {site.name: site.metrics[name] for site in result.sites if name in site.metrics}
-        cases = sum(mean.count for mean in measured.values())
-        by_site = {site: mean.value for site, mean in measured.items()}
-        scores.append(LabelScore(region, means.get(name), means.get(f"hd95_{region}"), cases, by_site, why))
-    return scores
 
 
 def curves(records: Iterable[RoundRecord], metric: str) -> dict[str, dict[int, float]]:

@@ -18,9 +18,11 @@ from fedward_cli.results.records import (
     LARGEST,
     LONGEST_S,
     METRICS,
+    MODEL_CARD,
     REPORT,
     RESULT,
     ROUNDS,
+    TABLES,
     WARNINGS,
     Amount,
     AttemptNumber,
@@ -34,8 +36,18 @@ from fedward_cli.results.records import (
     parse,
     write_record,
 )
-from fedward_cli.results.result import ModelRecord, Network, Problem, Result, Segmentation, SiteResult, read_result
+from fedward_cli.results.result import (
+    ModelRecord,
+    Network,
+    Problem,
+    Result,
+    Segmentation,
+    SiteResult,
+    read_result,
+    scores_of,
+)
 from fedward_cli.results.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
+from fedward_cli.results.scores import SPLITS, RocCurve, Score, Split
 
 __all__ = [
     "Amount",
@@ -55,6 +67,7 @@ __all__ = [
     "LARGEST",
     "LONGEST_S",
     "METRICS",
+    "MODEL_CARD",
     "Mean",
     "Metrics",
     "ModelRecord",
@@ -68,10 +81,15 @@ __all__ = [
     "Record",
     "Release",
     "Result",
+    "RocCurve",
     "RoundRecord",
+    "SPLITS",
+    "Score",
     "Seconds",
     "Segmentation",
     "SiteResult",
+    "Split",
+    "TABLES",
     "UnixTime",
     "Value",
     "WARNINGS",
@@ -84,6 +102,7 @@ __all__ = [
     "read_result",
     "read_rounds",
     "read_warnings",
+    "scores_of",
     "shown_metric",
     "write_record",
 ]

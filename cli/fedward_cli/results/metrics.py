@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable, Mapping
 
 from fedward_cli.results.records import (
     Count,
     Record,
     Value,
 )
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
+
+OF_SITES = name_of_mean(AUC).removeprefix(AUC)
+"""Ends the name of a mean of AUCs."""
+
+BRATS_LABELS = ("wt", "tc", "et", "et_present")
+
+_QUALITIES = ("dice", "auc", "auroc", "rocauc", "iou", "sensitivity", "specificity", "accuracy", "acc", "f1")
+_ERRORS = ("hd95", "hausdorff", "mae", "mse", "rmse", "error", "loss")
+_BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})
 
 
 class Mean(Record):
@@ -28,9 +39,59 @@ Metrics = dict[str, Mean]
 
 
 def shown_metric(chosen: str, found: Iterable[str]) -> str:
-    """Return the job's metric, or else dice, or the first that its program reports."""
-    names = set(found)
-    return chosen or ("dice" if "dice" in names else min(names, default=""))
+    """Return the job's metric, or else the most relevant that its program reports."""
+    return chosen or next(iter(by_relevance(found)), "")
+
+
+def shown_overall(chosen: str, overall: Mapping[str, float]) -> tuple[str, str]:
+    """Return the names of the metric to show at a site, and in a job's status. They differ for a mean of AUCs."""
+    metric = shown_metric(chosen, (name.removesuffix(OF_SITES) for name in overall))
+    return metric, name_of_mean(metric) if name_of_mean(metric) in overall else metric
+
+
+def by_relevance(names: Iterable[str], chosen: str = "") -> list[str]:
+    """Order metrics: the chosen one, measures of quality, errors, unknown ones, and last counters such as `epoch`."""
+    known = _QUALITIES + _ERRORS
+
+    def rank(name: str) -> tuple[bool, int, int, str]:
+        words = _words(name)
+        unknown = len(known) + bool(words & _BOOKKEEPING)
+        # The last one counts: dice_loss is a loss.
+        position = max((known.index(word) for word in words if word in known), default=unknown)
+        return name != chosen, position, len(words), name
+
+    return sorted(set(names), key=rank)
+
+
+def is_quality(name: str) -> bool:
+    """Return whether a name is that of a well-known metric of which more is better."""
+    return not _words(name).isdisjoint(_QUALITIES) and not is_error(name)
+
+
+def is_error(name: str) -> bool:
+    """Return whether a name is that of a well-known metric of which less is better."""
+    return not _words(name).isdisjoint(_ERRORS)
+
+
+def split_name(name: str, regions: Collection[str]) -> tuple[str, str]:
+    """Split `dice_liver` into metric and region; other names have no region."""
+    for metric in ("dice", "hd95", "surface_dice"):
+        region = name.removeprefix(f"{metric}_")
+        if region != name and (region in regions or region in BRATS_LABELS):
+            return metric, region
+    return name, ""
+
+
+def overall_metrics(by_site: dict[str, Metrics], pooled_auc: float | None) -> dict[str, float]:
+    """Return the means over sites, except that `auc` is the pooled AUC, and a mean of AUCs is named as one."""
+    found = {}
+    for name, value in mean_over_sites(by_site).items():
+        sites = sum(name in metrics and metrics[name].count > 0 for metrics in by_site.values())
+        found[name_of_mean(name) if sites > 1 else name] = value
+    if pooled_auc is not None:
+        found.pop(name_of_mean(AUC), None)
+        found[AUC] = pooled_auc
+    return found
 
 
 def mean_over_sites(by_site: dict[str, Metrics]) -> dict[str, float]:
@@ -41,3 +102,7 @@ def mean_over_sites(by_site: dict[str, Metrics]) -> dict[str, float]:
             if mean.value is not None:
                 values.setdefault(name, []).append(mean.value)
     return {name: sum(found) / len(found) for name, found in sorted(values.items())}
+
+
+def _words(name: str) -> set[str]:
+    return set(re.split(r"[^a-z0-9]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z]|AU)", "_", name).lower()))

@@ -22,6 +22,8 @@ LABELS = "labels.json"
 WARNINGS = "warnings.json"
 EXAMPLES = "examples"
 REPORT = "report.html"
+MODEL_CARD = "model-card.md"
+TABLES = "tables"
 
 
 # Bounds within which sums, means and dates cannot overflow.

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from fedward_cli.errors import InputError
-from fedward_cli.results.metrics import Metrics
+from fedward_cli.results.metrics import Metrics, is_error, is_quality, split_name
 from fedward_cli.results.records import (
     RESULT,
     Amount,
@@ -21,6 +21,7 @@ from fedward_cli.results.records import (
     Value,
     parse,
 )
+from fedward_cli.results.scores import RocCurve, Score
 
 
 class Problem(Record):
@@ -34,10 +35,12 @@ class Problem(Record):
 
 
 class SiteResult(Record):
-    """One site's part in a run; the metrics are those of the delivered model."""
+    """One site's part in a run; the metrics are those of the delivered model on its validation cases."""
 
     name: str
     state: str = ""
+    is_external: bool = False
+    """Whether it only tested the delivered model."""
     training_cases: Count = 0
     validation_cases: Count = 0
     skipped_cases: Count = 0
@@ -83,6 +86,8 @@ class Segmentation(Record):
     is_brats: bool = False
     """Whether these are the regions of BraTS, scored by its convention."""
     dimensions: Literal[2, 3] = 3
+    surface_tolerance: Amount = 1.0
+    """Of surface Dice, in millimetres."""
 
 
 class Result(Record):
@@ -112,13 +117,34 @@ class Result(Record):
     direction: Literal["maximize", "minimize"] = "maximize"
     model: ModelRecord | None = None
     metrics: dict[str, Value] = {}
-    """Means over sites, of the delivered model."""
+    """Of the delivered model on the validation cases: means over sites, but `auc` is pooled."""
     sites: tuple[SiteResult, ...] = ()
     nbytes_up: Count = 0
     nbytes_down: Count = 0
     aggregate_seconds: Duration = 0.0
     failure: Problem | None = None
     problems: tuple[Problem, ...] = ()
+    scores: tuple[Score, ...] = ()
+    """Of the delivered model, once the run has ended; see `scores_of`."""
+    roc: tuple[RocCurve, ...] = ()
+
+    @property
+    def regions(self) -> tuple[str, ...]:
+        """What the built-in task segments."""
+        return self.segmentation.regions if self.segmentation else ()
+
+    @property
+    def is_brats(self) -> bool:
+        """Whether the regions are those of BraTS. Results of earlier releases show it only by their metrics."""
+        if self.segmentation:
+            return self.segmentation.is_brats
+        return any("dice_et_present" in site.metrics for site in self.sites)
+
+    def direction_of(self, metric: str) -> int:
+        """Return 1 if higher values of a metric are better, -1 if lower ones are, and 0 if that is unknown."""
+        if metric == split_name(self.metric, self.regions)[0]:
+            return 1 if self.direction == "maximize" else -1
+        return -1 if is_error(metric) else int(is_quality(metric))
 
     def minimizes(self, metric: str) -> bool:
         """Return whether lower values of a metric are better."""
@@ -136,3 +162,13 @@ def read_result(out: Path) -> Result:
     if result.schema_version > 1:
         raise InputError(f"{out / RESULT}: a newer release wrote it (version {result.schema_version}); upgrade Fedward")
     return result
+
+
+def scores_of(result: Result) -> tuple[Score, ...]:
+    """Return a run's scores. While it runs, and from earlier releases, they are validation means without intervals."""
+    from fedward_cli.results.pooling import Pool, SiteEvaluation  # slow: imports numpy
+
+    if result.scores:
+        return result.scores
+    sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
+    return tuple(Pool("validation", sites, result.regions).scores())

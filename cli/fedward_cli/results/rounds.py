@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 
 from fedward_cli.results.metrics import Metrics
@@ -56,6 +57,8 @@ class RoundRecord(Record):
     metrics: Metrics = {}
     """On the site's validation cases, of the model of `evaluated_round`."""
     evaluated_round: Number = 0
+    pooled_auc: Amount | None = None
+    """Of that model over the sites that had reported by then; the model's last line covers all."""
     train_loss: Value | None = None
     steps: Count = 0
     nbytes_up: Count = 0
@@ -87,3 +90,8 @@ def read_rounds(out: Path) -> tuple[RoundRecord, ...]:
 def read_closed(out: Path) -> tuple[ClosedRound, ...]:
     """Read `rounds.jsonl`, if it exists, without a last line that a crash cut off."""
     return read_lines(ClosedRound, out / ROUNDS)
+
+
+def pooled_aucs(records: Iterable[RoundRecord]) -> dict[int, float]:
+    """Return the pooled AUC on the validation cases, by the model's round."""
+    return {record.evaluated_round: record.pooled_auc for record in records if record.pooled_auc is not None}

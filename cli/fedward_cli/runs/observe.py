@@ -25,8 +25,10 @@ from fedward_cli.results import (
 )
 from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.estimates.roc import pooled_auc
 from fedward_protocol.pki import Credentials, aggregator_name
 from fedward_protocol.plan import Plan
+from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 
@@ -111,6 +113,7 @@ class History:
         records: all parts, as in `metrics.jsonl`.
         closed: the closed rounds by number.
         status: the latest status.
+        tests: the sites' tests, by site and the model's digest.
     """
 
     def __init__(self, out: Path) -> None:
@@ -125,6 +128,14 @@ class History:
         self._pending: dict[tuple[int, str, int], pb.SiteRound] = {}
         self.closed: dict[int, pb.RoundClosed] = {}
         self.status = pb.JobStatus()
+        self.tests: dict[tuple[str, bytes], pb.Evaluation] = {}
+        # Too large for the files, and not needed there: the aggregator repeats them to each new observer.
+        self._summaries: dict[int, dict[str, bytes]] = {}
+
+    def summaries(self, model_round: int) -> dict[str, Summaries]:
+        """Return the sites' summaries of a model on their validation cases."""
+        stored = sorted(self._summaries.get(model_round, {}).items())
+        return {site: Summaries.read(pb.Summaries.FromString(content)) for site, content in stored}
 
     def take(self, observation: pb.Observation) -> ClosedRound | None:
         """Record an observation; return the round if this closed it and it is not in the files yet."""
@@ -136,6 +147,11 @@ class History:
             case "site_round":
                 part = observation.site_round
                 self._pending[part.round, part.site, part.evaluated_round] = part
+                if content := part.report.summaries.SerializeToString():
+                    self._summaries.setdefault(part.evaluated_round, {})[part.site] = content
+            case "site_test":
+                test = observation.site_test
+                self.tests[test.site, test.evaluation.model_digest] = test.evaluation
             case "round_closed":
                 return self._close(observation.round_closed)
         self._write_complete()
@@ -164,12 +180,15 @@ class History:
     def _write_complete(self) -> None:
         """Write the parts of closed rounds (a site's waiting time is known then), and evaluations."""
         ready = [key for key, part in sorted(self._pending.items()) if part.round in self.closed or part.samples == 0]
+        models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
+        aucs = {model: pooled_auc(site.histograms for site in self.summaries(model).values()) for model in models}
         with self._metrics.open("a", encoding="utf-8") as file:
             for key in ready:
                 part = self._pending.pop(key)
                 if key not in self._written:
                     self._written.add(key)
-                    self.records.append(_record(part, self.closed.get(part.round), self.status))
+                    record = _record(part, self.closed.get(part.round), self.status)
+                    self.records.append(record.model_copy(update={"pooled_auc": aucs[part.evaluated_round]}))
                     file.write(_line(self.records[-1]))
 
 

@@ -23,9 +23,12 @@ from fedward_cli.results import (
     Result,
     Segmentation,
     SiteResult,
-    mean_over_sites,
     write_record,
 )
+from fedward_cli.results.metrics import overall_metrics
+from fedward_cli.results.pooling import Pool
+from fedward_cli.results.rounds import pooled_aucs
+from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_cli.runs.label_values import read_label_values
 from fedward_cli.runs.monai_bundle import bundle_files
@@ -33,6 +36,7 @@ from fedward_cli.runs.observe import History
 from fedward_imaging.datasets.layouts import region_names
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
@@ -56,20 +60,23 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     """Summarise a run so far."""
     plan, status, network = attempt.plan, history.status, attempt.plan.model.network
     model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
-    sites = tuple(_site(name, history, model.round if model else -1) for name in plan.sites)
+    model_round = model.round if model else -1
+    sites = tuple(_site(name, plan, history, model_round) for name in plan.sites)
+    task = _segmentation(plan)
+    evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
+    pools = [Pool(split, each, task.regions if task else ()) for split, each in evaluations.items()]
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
         for number, closed in sorted(history.closed.items())
         for site in closed.missing
     )
     unmeasured: list[Problem] = []
-    if ending.state == "Completed" and plan.evaluation.metric and plan.evaluation.metric not in status.metrics:
+    is_reported = plan.evaluation.metric in status.metrics or name_of_mean(plan.evaluation.metric) in status.metrics
+    if ending.state == "Completed" and plan.evaluation.metric and not is_reported:
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
-    unscored = [site.name for site in sites if not site.metrics]
-    if ending.state == "Completed" and 0 < len(unscored) < len(sites):
-        detail = f"the means leave out {', '.join(unscored)}, where the delivered model was not evaluated"
-        unmeasured.append(Problem(reason=NOT_EVALUATED, detail=detail))
+    if ending.state == "Completed" and evaluations:
+        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in gaps(plan, evaluations)]
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -84,7 +91,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             filters=tuple(each.name for each in plan.privacy.filters),
             patient_privacy=_patient_privacy(plan),
         ),
-        segmentation=_segmentation(plan),
+        segmentation=task,
         seed=plan.seed,
         attempt=attempt.number,
         software=f"fedward {version('fedward')}",
@@ -101,7 +108,11 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         )
         if model
         else None,
-        metrics=mean_over_sites({site.name: site.metrics for site in sites}),
+        metrics=overall_metrics(
+            {site.name: site.metrics for site in sites}, pooled_aucs(history.records).get(model_round)
+        ),
+        scores=tuple(score for pool in pools for score in pool.scores()),
+        roc=tuple(curve for pool in pools for curve in pool.curves()),
         sites=sites,
         nbytes_up=sum(site.nbytes_up for site in sites),
         nbytes_down=sum(site.nbytes_down for site in sites),
@@ -115,7 +126,12 @@ def _segmentation(plan: Plan) -> Segmentation | None:
     if not plan.model.is_built_in:
         return None
     dimensions: Literal[2, 3] = 2 if len(plan.training.patch) == 2 else 3
-    return Segmentation(regions=region_names(plan.data), is_brats=plan.data.regions is None, dimensions=dimensions)
+    return Segmentation(
+        regions=region_names(plan.data),
+        is_brats=plan.data.regions is None,
+        dimensions=dimensions,
+        surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
+    )
 
 
 def _patient_privacy(plan: Plan) -> str:
@@ -126,17 +142,19 @@ def _patient_privacy(plan: Plan) -> str:
     return f"{strength}, δ = {settings.delta:g}"
 
 
-def _site(name: str, history: History, model_round: int) -> SiteResult:
+def _site(name: str, plan: Plan, history: History, model_round: int) -> SiteResult:
     status = next((each for each in history.status.sites if each.name == name), pb.SiteStatus(name=name))
     records = [record for record in history.records if record.site == name]
     releases = [record.release for record in records if record.release is not None]
-    # A site disconnects after the end; it has finished if it took part in the last round.
+    # A site disconnects after the end; it has finished if it took part in the last round or the test.
     last = max(history.closed, default=0)
-    has_finished = history.status.state == "Completed" and any(record.round == last for record in records)
+    took_part = any(record.round == last for record in records) or any(site == name for site, _ in history.tests)
+    has_finished = history.status.state == "Completed" and took_part
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
     return SiteResult(
         name=name,
         state="Finished" if has_finished else status.state,
+        is_external=plan.is_external(name),
         training_cases=status.training_cases,
         validation_cases=status.validation_cases,
         skipped_cases=status.skipped_cases,

@@ -19,7 +19,7 @@ from requests.exceptions import SSLError
 
 from fedward_cli.results import REPORT, RESULT, Result, read_closed, read_result, read_rounds
 from fedward_cli.runs.folder import Folder, plan_fields
-from fedward_cli.tracking.points import Point, points_of
+from fedward_cli.tracking.points import Point, delivered_points, points_of
 from fedward_protocol.plan import Plan
 
 JOB_TAG = "fedward.job_uid"
@@ -142,10 +142,7 @@ class RunLogger:
         if result and result.state == "Completed":
             final = [part for part in read_rounds(self._folder.out) if not part.samples]
             self._log(run_id, points_of(final, None, self._plan.evaluation.metric))
-            # Under names of their own: the last point of a curve belongs to the last round, not to the best model.
-            if (best := result.model) is not None:
-                reached = result.metrics.items()
-                self._log(run_id, [Point(f"delivered_{name}", value, best.round, ended_at) for name, value in reached])
+            self._log(run_id, delivered_points(result, ended_at))
         if result:
             self._client.log_batch(run_id, tags=[RunTag(*each) for each in _tags(result).items()])
         status = _STATUS.get(result.state, "KILLED") if result else "KILLED"

@@ -8,7 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.results import ClosedRound, RoundRecord, mean_over_sites
+from fedward_cli.results import ClosedRound, Result, RoundRecord
+from fedward_cli.results.metrics import overall_metrics
+from fedward_cli.results.rounds import pooled_aucs
+from fedward_protocol.plan.evaluation import name_of_mean
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,12 +62,34 @@ def points_of(parts: Sequence[RoundRecord], closed: ClosedRound | None, chosen_b
     return points
 
 
+def delivered_points(result: Result, at: float) -> list[Point]:
+    """Return the scores of the delivered model, under names of their own: a curve ends with the last model instead."""
+    if result.model is None:
+        return []
+    step = result.model.round
+    validated = overall_metrics({site.name: site.metrics for site in result.sites}, None)
+    # Earlier releases stored a mean of AUCs under the AUC's name.
+    metrics = result.metrics if result.scores or not validated else validated
+    points = [Point(f"delivered_{name}", value, step, at) for name, value in metrics.items()]
+    for score in result.scores:
+        if score.split == "validation" or score.label:
+            continue
+        name = f"{score.split}_{score.metric}{'_gain' if score.statistic == 'gain' else ''}"
+        values = {name: score.value, f"{name}_low": score.low, f"{name}_high": score.high}
+        points += [
+            Point(key, value, step, at, score.site or None) for key, value in values.items() if value is not None
+        ]
+    return points
+
+
 def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
     """Return the means over sites, and over all cases of the metric that chooses the best model."""
-    values = mean_over_sites({part.site: part.metrics for part in parts})
+    pooled_auc = pooled_aucs(parts).get(parts[0].evaluated_round)
+    values = overall_metrics({part.site: part.metrics for part in parts}, pooled_auc)
     means = [part.metrics[chosen_by] for part in parts if chosen_by in part.metrics]
     if count := sum(mean.count for mean in means):
-        values[f"{chosen_by}_over_cases"] = sum(mean.sum for mean in means) / count
+        name = name_of_mean(chosen_by) if len(means) > 1 else chosen_by
+        values[f"{name}_over_cases"] = sum(mean.sum for mean in means) / count
     return values
 
 

@@ -69,7 +69,7 @@ def test_a_complete_run_has_every_section_and_needs_no_network(tmp_path):
     write_record(out / BASELINES, runs.baselines())
     add_example(out, "north")
     page = Page(out)
-    headings = ("Training", "Compared with training alone", "Results by hospital", "Example cases", "What left", "Time")
+    headings = ("Results by hospital", "Training", "Compared with training alone", "Example cases", "What left", "Time")
     positions = [page.text.index(heading) for heading in (*headings, "Provenance")]
     assert positions == sorted(positions)
     assert "4 hospitals trained one SegResNet in 6 rounds (0:03:20)." in page.text
@@ -127,7 +127,7 @@ def test_epsilon_is_rated(tmp_path):
     text = Page(runs.write(tmp_path, runs.result(sites=sites))).text
     assert "ε is too large to protect anyone" in text
     assert "1.9 Differential privacy with δ = 1e-05" in text
-    assert "Nothing left this" in text
+    assert "No update left this" in text
 
 
 def test_privacy_of_patients_and_masked_updates_are_shown(tmp_path):
@@ -185,11 +185,11 @@ def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):
     page = Page(runs.write(tmp_path, result)).text
     summary = " ".join(" ".join(achievements(result, tmp_path)).split())
 
-    assert "organ_0 4 0.600 7.0 0.800 0.400" in page
-    assert "organ_115 3 0.800 – 0.800 –" in page
-    assert "organ_0 0.600 7.0 4" in summary
+    assert "organ_0 4 cases 0.600 7.00 0.800 0.400" in page
+    assert "organ_115 3 cases 0.800 – 0.800 –" in page
+    assert "organ_0 4 cases 0.600 7.00" in summary
     for text in (page, summary):
-        assert "organ_116 no score: no validation case has this label" in text
+        assert "no score for organ_116: in no validation case" in text
         assert "fedward predict" in text
 
 

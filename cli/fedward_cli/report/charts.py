@@ -1,0 +1,128 @@
+"""The geometry of the report's charts: curves over the rounds, intervals, ROC curves."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from fedward_cli.report import data
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.results import Result, RoundRecord, Score
+from fedward_cli.results.rounds import pooled_aucs
+from fedward_protocol.estimates.intervals import Estimate
+from fedward_protocol.plan.evaluation import AUC
+
+_MAX_COLOURED_SITES = 8
+"""More sites are drawn as faint lines around the mean."""
+_PLOT_WIDTH, _PLOT_HEIGHT = 640, 240
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """A curve: its SVG path, its last value, and the number of its colour (-1 is faint)."""
+
+    name: str
+    path: str
+    last: float
+    colour: int
+
+
+@dataclass(frozen=True, slots=True)
+class Plot:
+    """Curves over the rounds, with ticks as (text, position)."""
+
+    title: str
+    lines: list[Line]
+    mean: Line
+    x_ticks: list[tuple[str, float]]
+    y_ticks: list[tuple[str, float]]
+    width: int = _PLOT_WIDTH
+    height: int = _PLOT_HEIGHT
+
+    @property
+    def legend(self) -> list[Line]:
+        """The coloured lines, or else the best and the worst one."""
+        coloured = [line for line in self.lines if line.colour >= 0]
+        ranked = sorted(self.lines, key=lambda line: line.last)
+        return coloured or [ranked[-1], ranked[0]]
+
+
+def plot(title: str, records: tuple[RoundRecord, ...], metric: str, result: Result) -> Plot | None:
+    """Draw a metric's curves between 0 and 1, or its range if that is wider; None if it was never measured."""
+    curves = data.curves(records, metric)
+    pooled = pooled_aucs(records) if metric == AUC else {}
+    if not curves:
+        return None
+    mean = pooled or data.mean_curve(curves)
+    values = [value for curve in curves.values() for value in curve.values()]
+    low, high = min(0.0, *values), max(1.0, *values)
+    rounds = max(result.rounds_done, *mean, 1)
+
+    def line(name: str, curve: dict[int, float], colour: int) -> Line:
+        points = (
+            f"{number / rounds * _PLOT_WIDTH:.1f} {(high - value) / (high - low) * _PLOT_HEIGHT:.1f}"
+            for number, value in sorted(curve.items())
+        )
+        return Line(name, f"M{'L'.join(points)}h0", curve[max(curve)], colour)  # h0 makes a single point visible
+
+    is_crowd = len(curves) > _MAX_COLOURED_SITES
+    step = math.ceil(rounds / 6)
+    return Plot(
+        title,
+        [line(site, curve, -1 if is_crowd else index) for index, (site, curve) in enumerate(curves.items())],
+        line("pooled" if pooled else "mean of the sites", mean, -1),
+        [(str(number), number / rounds * _PLOT_WIDTH) for number in range(0, rounds + 1, step)],
+        [(f"{low + part * (high - low):.3g}", (1 - part) * _PLOT_HEIGHT) for part in (0, 0.25, 0.5, 0.75, 1)],
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class Forest:
+    """Intervals beside the rows of a table, in per cent of an axis from `low` to `high`."""
+
+    low: str
+    high: str
+    marks: list[Estimate | None]
+    reference: float | None
+
+
+def forest(scores: Sequence[Score | None], reference: float | None = None) -> Forest | None:
+    """Place scores and a reference line on one axis; None if there is nothing to tell apart."""
+    numbers = [number for score in scores if score for number in (score.value, score.low, score.high)]
+    known = [number for number in (*numbers, reference) if number is not None]
+    if not known or math.isclose(min(known), max(known), abs_tol=1e-9):
+        return None
+    step = 10.0 ** math.floor(math.log10((max(known) - min(known)) / 2))
+    low = math.floor(min(known) / step) * step
+    high = math.ceil(max(known) / step) * step
+
+    def place(value: float) -> float:
+        return round(100 * (value - low) / (high - low), 1)
+
+    def mark(score: Score) -> Estimate:
+        ends = (score.value if end is None else end for end in (score.low, score.high))
+        return Estimate(place(score.value), *map(place, ends))
+
+    marks = [mark(score) if score else None for score in scores]
+    return Forest(f"{low:g}", f"{high:g}", marks, None if reference is None else place(reference))
+
+
+def forest_of_sites(split: SplitScores) -> Forest | None:
+    """Place each site's main score around that of all sites."""
+    overall = split.get("", *split.main)
+    return forest([split.get(site, *split.main) for site in split.sites], overall.value if overall else None)
+
+
+def roc_lines(result: Result, split: SplitScores) -> list[Line]:
+    """Draw each class's curve in a square of 100, with its AUC. Of many, only the best and the worst have a colour."""
+    curves = [curve for curve in result.roc if curve.split == split.split]
+    areas = {curve.label: score.value for curve in curves if (score := split.get("", AUC, curve.label))}
+    ranked = sorted(areas, key=areas.__getitem__)
+    coloured = list(areas) if len(areas) <= _MAX_COLOURED_SITES else [ranked[-1], ranked[0]]
+    lines = []
+    for curve in curves:
+        points = (f"{100 * (1 - specificity):.1f} {100 * (1 - found):.1f}" for _, found, specificity in curve.points)
+        colour = coloured.index(curve.label) if curve.label in coloured else -1
+        lines.append(Line(curve.label, f"M{'L'.join(points)}", areas.get(curve.label, math.nan), colour))
+    return sorted(lines, key=lambda line: line.colour)

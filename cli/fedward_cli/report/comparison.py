@@ -1,0 +1,160 @@
+"""`fedward report A B ...`: the scores of several runs side by side, and the settings in which they differ."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from pathlib import Path
+
+from jinja2.filters import do_filesizeformat
+
+from fedward_cli.errors import InputError
+from fedward_cli.report import charts, wording
+from fedward_cli.report.model_card import read_settings
+from fedward_cli.report.rendering import render
+from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
+from fedward_cli.report.spreadsheets import write_csv
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.results import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
+from fedward_cli.results.metrics import OF_SITES
+from fedward_protocol.files import write_file
+
+_LONGEST_SETTING = 48
+_SPLIT_SETTINGS = ("seed", "data.dataset", "data.validationFraction", "data.testFraction", "data.patientPattern")
+
+
+def compare_runs(folders: Sequence[Path | str]) -> Table:
+    """Return the scores over all sites, with a column for each run."""
+    return Comparison(folders).scores()
+
+
+class Comparison:
+    """Several runs' folders.
+
+    Raises:
+        InputError: one has no result, is damaged, or is given twice.
+    """
+
+    def __init__(self, folders: Sequence[Path | str]) -> None:
+        paths = [Path(folder).resolve() for folder in folders]
+        for given, path in zip(folders, paths, strict=True):
+            if not (path / RESULT).exists():
+                raise InputError(f"{given}: has no {RESULT}; name the --out folder of a run that has started")
+            if paths.count(path) > 1:
+                raise InputError(f"{given}: is given twice; name different runs")
+        self.names = _short_names(paths)
+        self.results = [read_result(path) for path in paths]
+        self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
+        self._settings = [read_settings(path) for path in paths]
+
+    def scores(self) -> Table:
+        """Return a row for each split and metric. Figures that were formed differently never share a row."""
+        rows: dict[tuple[str, str], list[str]] = {}
+        for split in SPLITS:
+            for run, scores in self._having(split).items():
+                for score in scores.overall:
+                    row = rows.setdefault((split, _row_name(score)), [UNKNOWN] * len(self.names))
+                    row[run] = wording.figure(score)
+        return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
+
+    def facts(self) -> Table:
+        """Return state and cost of the runs."""
+        facts = [_facts(result) for result in self.results]
+        return Table(["run", *self.names], [[name, *(each[name] for each in facts)] for name in facts[0]])
+
+    def differences(self) -> Table:
+        """Return the settings that differ between the runs whose plans are there."""
+        known = [settings for settings in self._settings if settings]
+        rows = [
+            [name, *(_setting(name, settings) for settings in self._settings)]
+            for name in sorted({name for settings in known for name in settings})
+            if not name.startswith("job.") and len({settings.get(name) for settings in known}) > 1
+        ]
+        return Table(["setting", *self.names], rows)
+
+    def notes(self) -> Iterator[str]:
+        """Yield what limits the comparison."""
+        for split in SPLITS:
+            cases = {_cases(scores) for scores in self._having(split).values()}
+            if len(cases) > 1:
+                yield f"The {split} scores are of different sites or numbers of cases."
+        if changed := [row[0] for row in self.differences().rows if row[0] in _SPLIT_SETTINGS]:
+            yield f"The runs differ in {', '.join(changed)}, so they may have held out different patients."
+        for name, board in zip(self.names, self._boards, strict=True):
+            yield from (f"{name}: {caution}" for caution in cautions(list(board.values())))
+        yield "Intervals (95 %) are each run's own. They do not test the difference between runs."
+
+    def write(self, out: Path) -> Path:
+        """Write `comparison.html` and `comparison.csv` into a folder, and return the page."""
+        out.mkdir(parents=True, exist_ok=True)
+        runs = zip(self.names, self.results, strict=True)
+        rows = ((name, *score.model_dump().values()) for name, result in runs for score in scores_of(result))
+        write_csv(out / "comparison.csv", ("run", *Score.model_fields), rows)
+        details = [self._details(split) for split in SPLITS if self._having(split)]
+        page = out / "comparison.html"
+        write_file(page, render("comparison.html", comparison=self, details=details))
+        return page
+
+    def _having(self, split: Split) -> dict[int, SplitScores]:
+        return {run: board[split] for run, board in enumerate(self._boards) if split in board}
+
+    def _details(self, split: Split) -> dict[str, object]:
+        """Return the first run's main metric by run, by site and by label."""
+        runs = {self.names[run]: scores for run, scores in self._having(split).items()}
+        metric = next(iter(runs.values())).main[0]
+        overall = {name: score for name, scores in runs.items() if (score := scores.get("", metric))}
+        by_run = [[name, wording.figure(score), wording.basis(score)] for name, score in overall.items()]
+        sites = dict.fromkeys(site for scores in runs.values() for site in scores.sites)
+        labels = dict.fromkeys(label for scores in runs.values() for label in scores.labels)
+
+        def row(site: str, label: str) -> list[str]:
+            return [site or label, *(wording.figure(scores.get(site, metric, label)) for scores in runs.values())]
+
+        return {
+            "title": f"{split.capitalize()}: {wording.title(metric)}",
+            "by_run": Table(["run", "value", "basis"], by_run),
+            "forest": charts.forest(list(overall.values())),
+            "by_site": Table(["site", *runs], [row(site, "") for site in sites]),
+            "by_label": Table(["label", *runs], [row("", label) for label in labels]),
+        }
+
+
+def _short_names(paths: Sequence[Path]) -> list[str]:
+    """Return the shortest ends of different paths that tell them apart."""
+    depth = 1
+    while len({path.parts[-depth:] for path in paths}) < len(paths):
+        depth += 1
+    return [str(Path(*path.parts[-depth:])) for path in paths]
+
+
+def _row_name(score: Score) -> str:
+    is_unmarked = score.statistic.startswith("mean of") and not score.metric.endswith(OF_SITES)
+    return wording.title(score.metric) + (f", {score.statistic}" if is_unmarked else "")
+
+
+def _cases(scores: SplitScores) -> frozenset[tuple[str, int]]:
+    def most(site: str) -> int:
+        return max((score.cases or 0 for metric in scores.metrics if (score := scores.get(site, metric))), default=0)
+
+    return frozenset((site, most(site)) for site in scores.sites)
+
+
+def _facts(result: Result) -> dict[str, str]:
+    return {
+        "state": result.state,
+        "rounds": f"{result.rounds_done} of {result.rounds_planned}",
+        "model of round": str(result.model.round) if result.model else UNKNOWN,
+        "duration": str(timedelta(seconds=round(result.seconds))) if result.seconds else UNKNOWN,
+        "uploaded": do_filesizeformat(result.nbytes_up),
+    }
+
+
+def _setting(name: str, settings: dict[str, str]) -> str:
+    if name not in settings:
+        return UNKNOWN if settings else "unknown"
+    value = settings[name]
+    digest = hashlib.sha256(value.encode()).hexdigest()[:8]
+    if ".files." in name:
+        return f"version {digest}"
+    return value if len(value) <= _LONGEST_SETTING else f"{value[: _LONGEST_SETTING - 10]}… {digest}"

@@ -1,0 +1,67 @@
+"""`model-card.md`: data, method, privacy, scores and limits of a model, to pass on with it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.report import data, wording
+from fedward_cli.report.rendering import render
+from fedward_cli.report.scoreboard import SplitScores, cautions, limits
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
+from fedward_cli.runs.folder import Folder, plan_fields
+from fedward_protocol.files import write_file
+
+_METHOD = ("model.initial", "model.local", "model.script.entry", "aggregation.", "evaluation.", "privacy.", "seed")
+_BUILT_IN_METHOD = ("model.network.", "training.", "data.spacing", "data.validationFraction", "data.testFraction")
+"""Other programs are free to ignore these settings."""
+
+
+def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], board: list[SplitScores]) -> None:
+    """Write the card. It contains neither pictures nor paths."""
+    settings = read_settings(out)
+    wanted = _METHOD + _BUILT_IN_METHOD if result.segmentation else _METHOD
+    filters = data.filters(records)
+    sites = [
+        [site.name, "external test", UNKNOWN, UNKNOWN]
+        if site.is_external
+        else [site.name, "training", str(site.training_cases or "unknown"), str(site.validation_cases or "unknown")]
+        for site in result.sites
+    ]
+    privacy = [
+        [
+            site.name,
+            ", ".join(filters.get(site.name, ())) or "none",
+            f"{site.spent_epsilon:.3g}" if site.spent_epsilon else UNKNOWN,
+            wording.guarantee(site, result),
+        ]
+        for site in result.sites
+    ]
+    text = render(
+        "model-card.md.jinja",
+        result=result,
+        board=board,
+        sites=Table(["site", "role", "training cases", "validation cases"], sites),
+        method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
+        privacy=Table(["site", "filters", "ε", "guarantee"], privacy),
+        has_local_tensors="model.local" in settings,
+        limits=[*cautions(board), *limits(board, result)],
+        warnings=read_warnings(out),
+    )
+    write_file(out / MODEL_CARD, text)
+
+
+def read_settings(out: Path) -> dict[str, str]:
+    """Return the plan's fields that are set, as text; none if the folder came without its private `run/`."""
+    try:
+        fields = plan_fields(Folder(out).read_plan())
+    except (OSError, InputError):
+        return {}
+    return {
+        name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+        for name, value in fields.items()
+        if value not in (None, "", [], {})
+    }

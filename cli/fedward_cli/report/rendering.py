@@ -1,0 +1,26 @@
+"""Fill the templates of reports."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
+
+from fedward_cli.report import wording
+from fedward_cli.report.table import escape_markdown
+
+
+def render(template: str, **values: object) -> str:
+    """Render a file of `template/`."""
+    environment = Environment(
+        loader=PackageLoader("fedward_cli.report", "template"),
+        autoescape=select_autoescape(),  # sites choose their names
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+        keep_trailing_newline=True,
+    )
+    environment.filters["duration"] = lambda seconds: str(timedelta(seconds=round(seconds)))
+    environment.filters["md"] = escape_markdown
+    environment.globals["wording"] = wording
+    return environment.get_template(template).render(**values)

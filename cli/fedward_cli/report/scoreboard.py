@@ -1,0 +1,213 @@
+"""Arrange a run's scores in the tables that terminal, report and model card share."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from fedward_cli.report import wording
+from fedward_cli.report.examples import BRATS_NAMES
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.wording import figure, title
+from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
+from fedward_cli.results.metrics import OF_SITES, by_relevance, is_quality, split_name
+from fedward_protocol.plan.evaluation import name_of_mean
+
+ALL_SITES = "all sites"
+_MOST_COLUMNS = 3
+_MOST_SITE_COLUMNS = 4
+_FEW_PATIENTS = 50
+_BRATS_LABELS = BRATS_NAMES | {"et_present": "enhancing tumour, where present"}
+
+
+class SplitScores:
+    """The scores of one split.
+
+    Attributes:
+        metrics: as sites name them, the most relevant first.
+        main: metric and label that select the model, or else the most relevant metric.
+    """
+
+    def __init__(self, split: Split, scores: list[Score], result: Result) -> None:
+        self.split = split
+        self.meaning = wording.meaning(split, result)
+        self._result = result
+        self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
+        self._gains = [each for each in scores if each.statistic == "gain"]
+        self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
+        chosen = split_name(result.metric, result.regions)
+        self.metrics = by_relevance({metric for site, metric, _ in self._scores if site}, chosen[0])
+        self._is_chosen = self.get("", *chosen) is not None
+        self.main = chosen if self._is_chosen else (self.metrics[0], "")
+
+    def get(self, site: str, metric: str, label: str = "") -> Score | None:
+        """Return a site's score; with an empty `site`, that of all."""
+        return self._scores.get((site, metric, label)) or self._scores.get((site, name_of_mean(metric), label))
+
+    @property
+    def overall(self) -> list[Score]:
+        """Each metric over all sites and labels."""
+        return [score for metric in self.metrics if (score := self.get("", metric))]
+
+    @property
+    def headline(self) -> Score | None:
+        """The one score to quote; None if the job names no metric and none is a known measure of quality."""
+        return self.get("", *self.main) if self._is_chosen or is_quality(self.main[0]) else None
+
+    def worst(self, metric: str, label: str = "") -> Score | None:
+        """Return the score of the worst-served site, if there are several and the metric has a known direction."""
+        scores = [score for site in self.sites if (score := self.get(site, metric, label))]
+        direction = self._result.direction_of(metric)
+        return min(scores, key=lambda score: direction * score.value) if direction and len(scores) > 1 else None
+
+    def name(self, metric: str, label: str = "") -> str:
+        """Return a metric's name for people."""
+        return f"{title(metric)} of {self._label_name(label)}" if label else title(metric)
+
+    def overview(self) -> Table:
+        """Return a row for each metric."""
+        rows = [[title(score.metric), figure(score), wording.basis(score)] for score in self.overall]
+        has_intervals = any(score.low is not None for score in self.overall)
+        return Table(["metric", "value (95 % interval)" if has_intervals else "value", "basis"], rows)
+
+    def by_site(self, most: int | None = _MOST_COLUMNS) -> Table:
+        """Return a row for each of `sites`, with the `most` relevant metrics."""
+        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in self.metrics)]))[:most]
+        rows = []
+        for site in self.sites:
+            scores = [self.get(site, *column) for column in columns]
+            size = next((wording.size(score) for score in scores if score), UNKNOWN)
+            rows.append([site, size, *map(figure, scores)])
+        return Table(["site", "scored on", *(self.name(*column) for column in columns)], rows).without_empty_columns()
+
+    def by_label(self, *, with_sites: bool = False) -> Table:
+        """Return a row for each region or class; `with_sites` adds each of a few sites, or the worst of many."""
+        metrics = by_relevance({metric for _, metric, label in self._scores if label})
+        first = metrics[0] if metrics else "dice"
+        is_classifier = "sensitivity" in metrics
+        header = ["class", "positives"] if is_classifier else ["label", "scored on"]
+        header += map(title, metrics)
+        sites = self.sites if with_sites and len(self.sites) > 1 else []
+        is_crowd = len(sites) > _MOST_SITE_COLUMNS
+        header += [f"worst site's {title(first)}"] if is_crowd else [f"{title(first)}, {site}" for site in sites]
+        rows = []
+        for label in self.labels:
+            counted = self.get("", "sensitivity" if is_classifier else first, label)
+            row = [self._label_name(label), wording.size(counted) if counted else UNKNOWN]
+            row += [figure(self.get("", metric, label)) for metric in metrics]
+            if is_crowd:
+                worst = self.worst(first, label)
+                row.append(f"{_value(worst)} ({worst.site})" if worst else UNKNOWN)
+            else:
+                row += [_value(self.get(site, first, label)) for site in sites]
+            rows.append(row)
+        return Table(header, rows)
+
+    @property
+    def labels(self) -> list[str]:
+        """The regions that have a score, in the job's order, or the classes."""
+        found = {label for _, _, label in self._scores if label}
+        regions = [region for region in self._result.regions if region in found]
+        return regions + sorted(found - set(regions), key=_natural_order)
+
+    @property
+    def unscored(self) -> str:
+        """A sentence about the regions without a score, if there are any."""
+        scored = self.labels
+        missing = [self._label_name(region) for region in self._result.regions if region not in scored]
+        if not missing:
+            return ""
+        if not scored:
+            return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
+        return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
+
+    def gains(self) -> list[Score]:
+        """Return each site's gain over training alone in the most relevant metric, then that of all."""
+        own = [score for score in self._gains if score.site]
+        names = {(score.metric, score.label) for score in own}
+        if not names:
+            return []
+        metric, label = self.main if self.main in names else (by_relevance(name for name, _ in names)[0], "")
+        found = [each for each in self._gains if (each.metric.removesuffix(OF_SITES), each.label) == (metric, label)]
+        sites = [score for score in found if score.site]
+        return sites + [score for score in found if not score.site and len(sites) > 1]
+
+    def worth_joining(self) -> Table:
+        """Return a row for each of `gains`."""
+        gains = self.gains()
+        rows = []
+        for gain in gains:
+            joined = self.get(gain.site, gain.metric, gain.label)
+            # Only of the same cases does the score minus the gain give the other model's score.
+            if joined and joined.cases == gain.cases:
+                both = [wording.number(joined.value - gain.value, joined), _value(joined)]
+            else:
+                both = [UNKNOWN, UNKNOWN]
+            everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
+            rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self._verdict(gain)])
+        difference = f"difference in {self.name(gains[0].metric, gains[0].label)}" if gains else ""
+        return Table(["site", "patients", "alone", "federated", difference, "federated is"], rows)
+
+    def _verdict(self, gain: Score) -> str:
+        if gain.low is None or gain.high is None:
+            return "undecided: no interval"
+        if gain.low <= 0 <= gain.high:
+            return "not clearly different"
+        direction = self._result.direction_of(gain.metric.removesuffix(OF_SITES))
+        if not direction:
+            return "higher" if gain.value > 0 else "lower"
+        return "better" if direction * gain.value > 0 else "worse"
+
+    def _label_name(self, label: str) -> str:
+        return _BRATS_LABELS.get(label, label) if self._result.is_brats else label
+
+
+def scoreboard(result: Result) -> list[SplitScores]:
+    """Return the splits that have scores, the test first."""
+    scores = scores_of(result)
+    measured = {score.split for score in scores if score.site and score.statistic != "gain"}
+    return [
+        SplitScores(split, [score for score in scores if score.split == split], result)
+        for split in SPLITS
+        if split in measured
+    ]
+
+
+def cautions(board: list[SplitScores]) -> Iterator[str]:
+    """Yield what a reader must know to quote the AUCs."""
+    overall = [score for split in board for score in split.overall]
+    if any(score.metric.endswith(OF_SITES) for score in overall):
+        yield (
+            "A mean of the sites' AUCs is not the AUC of all cases, which can be much lower or higher. "
+            "To get that, let the program submit scores and labels."
+        )
+    for score in overall:
+        if error := round(score.binning_error or 0, 3):
+            yield f"Sites release scores in groups, so the pooled AUC ({score.split}) can be off by about {error}."
+
+
+def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
+    """Yield what the scores of this run do not show."""
+    splits = {each.split for each in board}
+    overall = [score for split in board for score in split.overall]
+    if not board:
+        yield "No site reported a score of this model."
+        return
+    if result.rounds_planned and "test" not in splits:
+        yield "There is no result on test patients of the training sites (data.testFraction)."
+    if result.rounds_planned and "external" not in splits:
+        yield "There is no result from a site outside the training (evaluation.externalSites)."
+    if any(score.low is None for score in overall):
+        yield "A score has no interval if a site released only its mean, or its patients are under 3 or all alike."
+    if any(score.low is not None for score in overall):
+        yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."
+    if any(score.low is not None and 0 < (score.patients or 0) < _FEW_PATIENTS for score in overall):
+        yield f"Fewer than {_FEW_PATIENTS} patients may include none of a model's rare failures."
+
+
+def _value(score: Score | None) -> str:
+    return wording.number(score.value, score) if score else UNKNOWN
+
+
+def _natural_order(name: str) -> str:
+    return re.sub(r"\d+", lambda digits: digits[0].zfill(8), name)

@@ -1,0 +1,70 @@
+"""`tables/`: a run's figures as CSV, unrounded."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
+from fedward_protocol.files import write_file
+
+_MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(uary|ruary|ch|il|e|y|ust|t|tember|ober|ember)?"
+_CONVERTED = re.compile(
+    rf"\s*[=+\-@'].*|[\t\r\n].*|true|false|\.?\d[\d.,:/%e+\- ]*|{_MONTH}[-/ ]?\d+|\d+[-/ ]?{_MONTH}[-/ \d]*",
+    re.IGNORECASE | re.DOTALL,
+)
+"""What a spreadsheet takes for a formula, a truth value, a number or a date."""
+_SHOWN_UNCHANGED = re.compile(r"0|[1-9]\d{0,8}")
+
+
+def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> None:
+    """Write `scores.csv`, `sites.csv`, `rounds.csv`, and `roc.csv` for a classifier."""
+    folder = out / TABLES
+    folder.mkdir(exist_ok=True)
+    write_csv(folder / "scores.csv", Score.model_fields, (each.model_dump().values() for each in scores_of(result)))
+    fields = [name for name in SiteResult.model_fields if name != "metrics"]
+    write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
+    write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value"), _rounds(records))
+    if result.roc:
+        points = ((curve.split, curve.label, *point) for curve in result.roc for point in curve.points)
+        write_csv(folder / "roc.csv", ("split", "label", "threshold", "sensitivity", "specificity"), points)
+    else:
+        (folder / "roc.csv").unlink(missing_ok=True)
+
+
+def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:
+    """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
+    text = io.StringIO()
+    writer = csv.writer(text)
+    writer.writerow(map(_cell, header))
+    writer.writerows(map(_cell, row) for row in rows)
+    content = text.getvalue()
+    # Excel reads UTF-8 only after a byte order mark.
+    write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
+
+
+def _cell(value: object) -> object:
+    if isinstance(value, str) and _CONVERTED.fullmatch(value) and not _SHOWN_UNCHANGED.fullmatch(value):
+        return f"'{value}"
+    return value
+
+
+def _site(site: SiteResult, fields: Sequence[str]) -> list[object]:
+    values = site.model_dump(exclude={"metrics"})
+    for name in ("training_cases", "validation_cases", "spent_epsilon", "delta"):
+        values[name] = values[name] or None  # 0 stands for unknown, or for no guarantee
+    return [values[name] for name in fields]
+
+
+def _rounds(records: Sequence[RoundRecord]) -> Iterator[tuple[object, ...]]:
+    for record in records:
+        if record.train_loss is not None:
+            yield record.round, "training", record.site, "loss", record.train_loss
+    # A continued run evaluates one model twice.
+    latest = {(record.evaluated_round, record.site): record.metrics for record in records if record.metrics}
+    for (number, site), metrics in sorted(latest.items()):
+        for name, mean in metrics.items():
+            yield number, "validation", site, name, mean.value

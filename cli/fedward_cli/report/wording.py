@@ -1,0 +1,82 @@
+"""How scores and their names are written for people."""
+
+from __future__ import annotations
+
+from fedward_cli.report.table import UNKNOWN
+from fedward_cli.results import Result, Score, SiteResult, Split
+from fedward_cli.results.metrics import OF_SITES
+
+_TITLES = {"dice": "Dice", "hd95": "HD95", "surface_dice": "surface Dice", "auc": "AUC"}
+
+
+def title(metric: str) -> str:
+    """Return a metric's name as the literature writes it."""
+    if metric.endswith(OF_SITES):
+        return f"mean of the sites' {title(metric.removesuffix(OF_SITES))}"
+    return _TITLES.get(metric, metric)
+
+
+def figure(score: Score | None) -> str:
+    """Return a value with its interval: 0.892 (0.880 to 0.903)."""
+    if score is None:
+        return UNKNOWN
+    if score.low is None or score.high is None:
+        return number(score.value, score)
+    return f"{number(score.value, score)} ({number(score.low, score)} to {number(score.high, score)})"
+
+
+def number(value: float, score: Score) -> str:
+    """Round a value as suits its score."""
+    sign = "+" if score.statistic == "gain" else ""
+    size = max(abs(each or 0) for each in (score.value, score.low, score.high))
+    if size >= 1e6 or 0 < size < 0.002:
+        return f"{value:{sign}.2g}"
+    digits = 1 if size >= 100 else 2 if score.metric == "hd95" else 3
+    return f"{value:{sign}.{digits}f}"
+
+
+def plural(count: int, noun: str) -> str:
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def size(score: Score) -> str:
+    """Return how many patients or cases a score is of."""
+    if score.patients:
+        return plural(score.patients, "patient")
+    return plural(score.cases, "case") if score.cases else "unknown"
+
+
+def basis(score: Score) -> str:
+    """Return how a score of all sites was formed."""
+    if score.statistic in ("mean of sites", "mean of classes"):
+        how = "the mean over the sites" if score.statistic == "mean of sites" else "pooled, mean of the classes"
+        return f"{how}, {size(score)}" if score.cases else how
+    if score.statistic == "pooled":
+        return f"pooled over {plural(score.cases or 0, 'case')}"
+    if score.patients:
+        return f"mean of {size(score)}"
+    return f"one site, {size(score)}" if score.cases else "one site"
+
+
+def meaning(split: Split, result: Result) -> str:
+    """Return what a split's cases are."""
+    if split == "test":
+        return "patients of the training sites, used neither to train nor to select the model"
+    if split == "external":
+        return "sites that took no part in training"
+    if not result.rounds_planned:
+        return "the cases that each site evaluated; this job did not train"
+    if result.metric:
+        return "these cases selected the model, so their scores are optimistic"
+    return "held-out cases that were scored during training"
+
+
+def guarantee(site: SiteResult, result: Result) -> str:
+    """Return the formal privacy guarantee of a site's updates."""
+    if not site.nbytes_up:
+        return "No update left this hospital."
+    if result.network and result.network.patient_privacy:
+        return f"Differential privacy of each patient, {result.network.patient_privacy}."
+    if site.meaningful:
+        return f"Differential privacy with δ = {site.delta:g}."
+    return "None: ε is too large to protect anyone." if site.spent_epsilon else "None."

@@ -1,0 +1,147 @@
+"""Turn the sites' evaluations of one model into scores for each site and for all together."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from statistics import fmean
+from typing import Any
+
+from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
+from fedward_cli.results.records import LARGEST
+from fedward_cli.results.scores import RocCurve, Score, Split
+from fedward_protocol.estimates import roc
+from fedward_protocol.estimates.histograms import Histogram
+from fedward_protocol.estimates.means import UNLIMITED, Moments, mean_interval
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.summaries import Summaries
+
+_LIMITS = {"dice": (0.0, 1.0), "surface_dice": (0.0, 1.0), "accuracy": (0.0, 1.0), "hd95": (0.0, math.inf)}
+
+
+@dataclass(frozen=True, slots=True)
+class SiteEvaluation:
+    """What a site released about one split. A program that states no number of cases sends its means as of one."""
+
+    metrics: Metrics
+    summaries: Summaries = field(default_factory=Summaries)
+    states_cases: bool = False
+
+
+class Pool:
+    """The evaluations of one split, by site. `regions` are those whose names end the names of metrics."""
+
+    def __init__(self, split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str] = ()) -> None:
+        self._split = split
+        self._sites = sites
+        self._regions = regions
+        self._classes = roc.per_class(site.summaries.histograms for site in sites.values())
+        self._reported = {name for site in sites.values() for name in site.metrics}
+
+    def scores(self) -> list[Score]:
+        """Return the scores of all sites together, then those of each."""
+        found = self._scores("", list(self._sites.values()))
+        for name, site in self._sites.items():
+            found += self._scores(name, [site])
+        return found
+
+    def curves(self) -> list[RocCurve]:
+        """Return the pooled ROC curve of each class that has one."""
+        return [
+            RocCurve(
+                split=self._split,
+                label=self._label(name),
+                points=tuple((each.threshold, each.sensitivity, each.specificity) for each in points),
+            )
+            for name, histograms in self._classes.items()
+            if (points := roc.roc_curve(histograms))
+        ]
+
+    def _scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:
+        found = list(self._classification(site, parts))
+        names = {name for part in parts for name, mean in part.metrics.items() if mean.count}
+        names -= {score.metric for score in found}
+        found += [self._mean(site, name, parts) for name in sorted(names)]
+        gained = {name for part in parts for name, moments in part.summaries.gains.items() if _is_usable(moments)}
+        return found + [self._gain(site, name, parts) for name in sorted(gained)]
+
+    def _mean(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
+        metric, label = split_name(name, self._regions)
+        parts = [part for part in parts if name in part.metrics and part.metrics[name].count]
+        moments = [part.summaries.moments.get(name, Moments()) for part in parts]
+        if all(_is_usable(each) for each in moments):
+            total = sum(moments, Moments())
+            is_binary = total.sum == total.squares == total.cubes
+            limits = _LIMITS.get(metric, (0.0, 1.0) if is_binary else UNLIMITED)
+            return self._score(site, metric, label, **_estimated(total, limits))
+        means = [part.metrics[name] for part in parts]
+        value = fmean(mean.sum / mean.count for mean in means)
+        is_counted = all(part.states_cases or part.metrics[name].count > 1 for part in parts)
+        cases = sum(mean.count for mean in means) if is_counted else None
+        if len(parts) == 1:
+            return self._score(site, metric, label, value=value, cases=cases)
+        return self._score(site, name_of_mean(metric), label, statistic="mean of sites", value=value, cases=cases)
+
+    def _gain(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
+        metric, label = split_name(name, self._regions)
+        gains = [gain for part in parts if _is_usable(gain := part.summaries.gains.get(name, Moments()))]
+        if metric == AUC and len(gains) > 1:
+            metric += OF_SITES
+        return self._score(site, metric, label, statistic="gain", **_estimated(sum(gains, Moments()), UNLIMITED))
+
+    def _classification(self, site: str, parts: Sequence[SiteEvaluation]) -> Iterator[Score]:
+        by_metric: dict[str, list[Score]] = {}
+        for name, histograms in roc.per_class(part.summaries.histograms for part in parts).items():
+            for score in self._of_class(site, self._label(name), histograms):
+                by_metric.setdefault(score.metric, []).append(score)
+        for scores in by_metric.values():
+            if len(self._classes) > 1:
+                yield _mean_of_classes(scores)
+            yield from scores
+
+    def _of_class(self, site: str, label: str, histograms: Sequence[Histogram]) -> Iterator[Score]:
+        positives = [each.positive for each in histograms]
+        negatives = [each.negative for each in histograms]
+        if auc := roc.auc_interval(histograms):
+            # No number of patients: one can have positive and negative cases.
+            cases = sum(group.cases for group in positives + negatives)
+            error = roc.binning_error(histograms)
+            yield self._score(site, AUC, label, statistic="pooled", cases=cases, binning_error=error, **asdict(auc))
+        for name, groups in (("sensitivity", positives), ("specificity", negatives)):
+            if share := roc.share_correct(groups):
+                yield self._score(
+                    site,
+                    f"pooled_{name}" if name in self._reported else name,  # the program's may use another threshold
+                    label,
+                    statistic="pooled",
+                    patients=sum(group.patients for group in groups),
+                    cases=sum(group.cases for group in groups),
+                    **asdict(share),
+                )
+
+    def _label(self, name: str) -> str:
+        return name if len(self._classes) > 1 else ""
+
+    def _score(self, site: str, metric: str, label: str, **fields: Any) -> Score:
+        if (fields["cases"] or 0) >= 2**64:  # trainers choose their counts
+            fields["cases"] = None
+        return Score(split=self._split, site=site, metric=metric, label=label, **fields)
+
+
+def _is_usable(moments: Moments) -> bool:
+    return moments.patients > 0 and moments.squares <= LARGEST
+
+
+def _estimated(moments: Moments, limits: tuple[float, float]) -> dict[str, Any]:
+    return asdict(mean_interval(moments, limits)) | {"patients": moments.patients, "cases": moments.cases}
+
+
+def _mean_of_classes(scores: Sequence[Score]) -> Score:
+    """Average values and limits. Such an interval holds however the classes are correlated, which is unknown."""
+    fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
+    fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
+    for name in ("value", "low", "high", "binning_error"):
+        values = [getattr(score, name) for score in scores]
+        fields[name] = None if None in values else fmean(values)
+    return scores[0].model_copy(update=fields)

@@ -1,0 +1,42 @@
+"""The scores of the delivered model, as `result.json` lists them."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from fedward_cli.results.records import Amount, Count, Record, Value
+
+Split = Literal["test", "external", "validation"]
+SPLITS: tuple[Split, ...] = ("test", "external", "validation")
+"""In the order in which they are shown."""
+
+Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain"]
+
+
+class Score(Record):
+    """One figure with its 95 % interval. What is unknown is None."""
+
+    split: Split
+    site: str = ""
+    """Empty for all sites of the split together."""
+    metric: str
+    label: str = ""
+    """A region or class; empty for all."""
+    statistic: Statistic = "mean"
+    """A gain is the delivered model's score minus that of the model which a site trained alone."""
+    value: Value
+    low: Value | None = None
+    high: Value | None = None
+    patients: Count | None = None
+    cases: Count | None = None
+    binning_error: Amount | None = None
+    """How far a pooled AUC may be from that of the exact scores."""
+
+
+class RocCurve(Record):
+    """The ROC curve of all sites' cases of a split."""
+
+    split: Split
+    label: str = ""
+    points: tuple[tuple[Amount, Amount, Amount], ...]
+    """Threshold, sensitivity and specificity."""

@@ -1,0 +1,67 @@
+"""Collect the sites' evaluations of the delivered model by split, and name what is missing from them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from fedward_cli.results import SPLITS, SiteResult, Split
+from fedward_cli.results.pooling import SiteEvaluation
+from fedward_cli.runs.observe import History, means
+from fedward_protocol.estimates.histograms import Histogram
+from fedward_protocol.plan import Plan
+from fedward_protocol.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+Evaluations = dict[Split, dict[str, SiteEvaluation]]
+
+_MOST_NAMES = 8
+
+
+def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: History) -> Evaluations:
+    """Return each site's evaluations of this model, and of no other."""
+    found: Evaluations = {split: {} for split in SPLITS}
+    summaries = history.summaries(model.round)
+    for site in sites:
+        if site.metrics or site.name in summaries:
+            own = summaries.get(site.name, Summaries())
+            found["validation"][site.name] = SiteEvaluation(site.metrics, own, site.validation_cases > 0)
+        test = history.tests.get((site.name, model.digest))
+        if test is not None:
+            split: Split = "external" if site.is_external else "test"
+            found[split][site.name] = SiteEvaluation(means(test.metrics), Summaries.read(test.summaries))
+    return found
+
+
+def gaps(plan: Plan, found: Evaluations) -> Iterator[str]:
+    """Yield a sentence for each reason why a completed job's scores leave out sites."""
+    validated = found["validation"]
+    unscored = [site for site in plan.training_sites if site not in validated]
+    if validated and unscored:
+        yield f"the means leave out {_listed(unscored)}, where the delivered model was not evaluated"
+    tested = found["test"] | found["external"]
+    if silent := [site for site in plan.test_sites if site not in tested]:
+        yield f"the test leaves out {_listed(silent)}: no result arrived before the job ended"
+    if empty := [name for name, site in tested.items() if not site.metrics and not site.summaries.histograms]:
+        causes = "there is no test patient, or fewer than minCases"
+        if not plan.model.is_built_in:
+            causes += ", or the program does not call task.submit_test()"
+        yield f"the test leaves out {_listed(empty)}: {causes}"
+    unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
+    if plan.evaluation.train_alone and unpaired:
+        yield f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
+    for split, sites in found.items():
+        yield from _unpooled(split, sites)
+
+
+def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
+    classes = {name for site in sites.values() for name in site.summaries.histograms}
+    subject = f"pooled AUC, sensitivity and specificity ({split}) leave out{' classes of' if len(classes) > 1 else ''}"
+    if withheld := [name for name, site in sites.items() if Histogram() in site.summaries.histograms.values()]:
+        yield f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
+    if others := [name for name, site in sites.items() if site.metrics and classes - set(site.summaries.histograms)]:
+        yield f"{subject} {_listed(others)}: the program submitted no scores there, or named the classes differently"
+
+
+def _listed(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _MOST_NAMES} more" if len(names) > _MOST_NAMES else ""
+    return ", ".join(names[:_MOST_NAMES]) + more
