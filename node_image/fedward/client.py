@@ -13,8 +13,9 @@ from typing import Any
 from fedward.exchange import DivergedError
 from fedward.job_file import VARIABLE, Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, load_into
+from fedward.standalone import Standalone
 from fedward.task import Metric, Task
-from fedward.weights import read_weights
+from fedward.weights import read_weights, without_wrapper
 from fedward_protocol.tensors import write_tensors
 
 __all__ = ["VARIABLE", "Arrays", "DivergedError", "Federation", "Job", "Metric", "Model", "Task", "connect", "job"]
@@ -24,7 +25,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     """Connect to the federation.
 
     At the hub, where there is no data, this saves the model as the job's first one and ends the program. Call it before
-    you read any data.
+    you read any data. Started as `FEDWARD_DATA=DIR python train.py`, the program runs alone, as the only site.
 
     Args:
         model: what is trained. Its floating-point parameters and buffers are exchanged as float32.
@@ -33,17 +34,23 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
         skipped_cases: likewise.
 
     Raises:
-        RuntimeError: the program was not started by Fedward.
+        RuntimeError: the program was not started by Fedward, nor alone.
     """
     current = job()
     if current.initial is not None:
-        if current.weights is not None:
-            load_into(model, read_weights(current.weights))
-        first = arrays_of(model)
-        check_first(first, current.plan["model"]["local"])
-        write_tensors(current.initial, first)
+        write_tensors(current.initial, _first_model(model, current))
         sys.exit(0)
+    if current.socket is None:
+        return _Alone(current, _first_model(model, current), training_cases, validation_cases, skipped_cases)
     return Federation(current, training_cases, validation_cases, skipped_cases)
+
+
+def _first_model(model: Model, current: Job) -> Arrays:
+    if current.weights is not None:
+        load_into(model, without_wrapper(read_weights(current.weights), arrays_of(model)))
+    first = arrays_of(model)
+    check_first(first, current.plan["model"]["local"])
+    return first
 
 
 class Federation:
@@ -105,3 +112,22 @@ class Federation:
         while self._stopped < number and (message := self._receive(timeout=0)) is not None:
             self._stopped = message.get("stop", self._stopped)
         return self._stopped >= number
+
+
+class _Alone(Federation):
+    """A federation of this process only."""
+
+    def __init__(self, current: Job, first: Arrays, *cases: int) -> None:
+        super().__init__(current, *cases)
+        self._socket.close()
+        self._is_connected = True
+        self._agent = Standalone(current, first)
+        self._tasks = self._agent.tasks()
+
+    def _send(self, **message: Any) -> None:
+        self._agent.receive(json.dumps(message))
+
+    def _receive(self, timeout: float | None = None) -> dict[str, Any] | None:
+        # A call with a timeout looks for a request to stop, which never comes.
+        fields = next(self._tasks, None) if timeout is None else None
+        return fields and {"task": fields}

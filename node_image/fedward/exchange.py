@@ -15,6 +15,10 @@ from fedward.models import Arrays, Model, check_shapes, load_into, unwrapped
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
 
+UNCHANGED = "unchanged-"
+"""With a round's number, the name of an empty file in the state folder; `fedward run` reports these rounds."""
+UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
+
 
 class DivergedError(RefusedError):
     """The trained weights are not finite. Another attempt may succeed, unlike after other refusals."""
@@ -59,9 +63,8 @@ class Exchange:
             if not np.isfinite(values).all():
                 detail = f"{name} is not finite after training; try a lower learning rate, or no mixed precision"
                 raise DivergedError(Reason.TRAINING_FAILED, detail)
-        if self.steps and self.round == 1 and all(np.array_equal(trained[name], received[name]) for name in received):
-            detail = "the model was not trained; the job sets training.localSteps, so train for task.steps"
-            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        if all(np.array_equal(trained[name], received[name]) for name in received):
+            self._report_unchanged()
         local = set(filter(self._stays_local, received))
         if local:
             own = self._local_file(self.round)
@@ -69,6 +72,13 @@ class Exchange:
             for old in self._local_files()[:-1]:  # the last one is needed if this round is repeated
                 old.unlink()
         write_tensors(self._output, {name: (received if name in local else trained)[name] for name in received})
+
+    def _report_unchanged(self) -> None:
+        if self.steps and self.round == 1:
+            detail = "the model was not trained; the job sets training.localSteps, so train for task.steps"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        warnings.warn(f"no weight changed in round {self.round}; {UNCHANGED_REMEDY}", stacklevel=4)
+        (self._job.state / f"{UNCHANGED}{self.round}").touch()
 
     def _stays_local(self, name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from fedward import standalone_settings
+
 VARIABLE = "FEDWARD_JOB"
 """Environment variable that names the job file, which the trainer agent writes."""
 
@@ -22,7 +24,7 @@ class Job:
         site: the site's name; empty at the hub.
         folders: the data sets' folders, mounted read-only; none at the hub.
         state: a folder that survives a restart of the program; everything in it may be lost.
-        socket: where the trainer agent listens; None at the hub, where the program only creates the first model.
+        socket: where the trainer agent listens; None at the hub, and for a program that runs alone.
         initial: the file for the first model; None at a site.
         weights: existing weights that the first model starts from.
     """
@@ -59,9 +61,14 @@ def job() -> Job:
     """Return the job that this program was started for.
 
     Raises:
-        RuntimeError: the program was not started by Fedward.
+        RuntimeError: the program was not started by Fedward, nor alone with FEDWARD_DATA.
     """
     path = os.environ.get(VARIABLE)
-    if path is None:
-        raise RuntimeError("no federation to connect to; start the program with: fedward run PROGRAM --site NAME=DIR")
-    return Job.read(Path(path))
+    if path is not None:
+        return Job.read(Path(path))
+    if os.environ.get(standalone_settings.DATA):
+        return Job(**standalone_settings.job_fields())
+    raise RuntimeError(
+        "no federation to connect to; start the program with: fedward run PROGRAM --site NAME=DIR, "
+        "or alone with: FEDWARD_DATA=DIR python PROGRAM"
+    )

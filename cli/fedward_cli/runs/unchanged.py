@@ -1,0 +1,38 @@
+"""Warnings about rounds in which no weight changed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from fedward_cli.results import Problem
+from fedward_cli.runs.folder import Folder
+from fedward_protocol.wire import federation_pb2 as pb
+
+REASON = "ModelUnchanged"
+_SHOWN_ROUNDS = 5
+
+
+def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
+    """Yield a warning if rounds ended with the model that they began with."""
+    if rounds := sorted(number for number, each in closed.items() if each.is_unchanged):
+        remedy = "check that the program trains whenever task.trains is true, and that no filter removes everything"
+        yield _problem(rounds, remedy, None)
+
+
+def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
+    """Yield a warning for each local site that returned what it received, where the aggregate does not show that."""
+    from fedward.exchange import UNCHANGED, UNCHANGED_REMEDY  # not in the tracker's image
+
+    changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
+    for site in sites:
+        state = folder.trainer(site) / "program"
+        if rounds := [number for number in changed if (state / f"{UNCHANGED}{number}").exists()]:
+            yield _problem(rounds, UNCHANGED_REMEDY, site)
+
+
+def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
+    shown = ", ".join(map(str, rounds[:_SHOWN_ROUNDS]))
+    if len(rounds) > _SHOWN_ROUNDS:
+        shown += f" and {len(rounds) - _SHOWN_ROUNDS} more"
+    detail = f"no weight changed in round{'s' if len(rounds) > 1 else ''} {shown}; {remedy}"
+    return Problem(reason=REASON, detail=detail, site=site, round=rounds[0], count=len(rounds))

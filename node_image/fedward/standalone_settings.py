@@ -1,0 +1,69 @@
+"""The settings of a training program that runs alone, from environment variables."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import re
+import shutil
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from fedward_protocol.plan import MOST_ROUNDS, Plan
+
+DATA = "FEDWARD_DATA"
+ROUNDS = "FEDWARD_ROUNDS"
+RUN = "FEDWARD_RUN"
+"""The folder of a run, whose plan and initial weights are used."""
+
+
+def job_fields() -> dict[str, Any]:
+    """Return the fields of a `Job`, with a state folder that is deleted when the program ends.
+
+    Raises:
+        RuntimeError: a variable cannot be used.
+    """
+    data = Path(os.environ[DATA]).expanduser().resolve()
+    if not data.is_dir():
+        raise RuntimeError(f"{DATA}: there is no folder {data}; name the folder with one site's data")
+    if os.environ.get("WORLD_SIZE", "1") != "1":
+        raise RuntimeError(f"{DATA} runs one process; for more, use fedward run --set model.script.processes=N")
+    site = re.sub(r"[^a-z0-9]+", "-", data.name.lower())[:63].strip("-") or "site"
+    plan, weights = _of_run(Path(os.environ[RUN])) if os.environ.get(RUN) else (_default_plan(site), None)
+    fields = plan.model_dump(mode="json", by_alias=True)
+    if rounds := os.environ.get(ROUNDS):
+        if not rounds.isdecimal() or int(rounds) > MOST_ROUNDS:
+            raise RuntimeError(f"{ROUNDS}: must be a number from 0 to {MOST_ROUNDS}, not {rounds!r}")
+        fields["rounds"]["count"] = int(rounds)
+    state = Path(tempfile.mkdtemp(prefix="fedward-"))
+    atexit.register(shutil.rmtree, state, ignore_errors=True)
+    return {"plan": fields, "site": site, "folders": (data,), "state": state, "weights": weights}
+
+
+def _default_plan(site: str) -> Plan:
+    return Plan.model_validate(
+        {
+            "federation": "fedward.localhost",
+            "job": {"name": "standalone", "namespace": "default", "uid": "standalone"},
+            "sites": [site],
+            "model": {"script": {}},
+            "data": {"dataset": "data", "format": "files"},
+            "rounds": {"count": 2, "quorum": 1, "deadlineS": 1800, "graceS": 60},
+        }
+    )
+
+
+def _of_run(out: Path) -> tuple[Plan, Path | None]:
+    """Return a run's plan, and the file of its initial weights if it has any."""
+    folder = out.expanduser().resolve() / "run"
+    try:
+        plan = Plan.parse((folder / "plan.json").read_bytes())
+    except (OSError, ValueError) as error:
+        raise RuntimeError(f"{RUN}: {out} has no readable run/plan.json; name the --out folder of a run") from error
+    if plan.model.initial is None:
+        return plan, None
+    for file in (folder / "aggregator" / "initial.safetensors", folder / "weights.safetensors"):
+        if file.exists():
+            return plan, file
+    raise RuntimeError(f"{RUN}: {out} lacks the weights of model.initial; name the folder of a local run")
