@@ -10,5 +10,7 @@ for task in federation:
 """
 
 from fedward.client import Federation, Job, Task, connect, job
+from fedward.scores import Scores, classification, per_case
+from fedward.splits import Split
 
-__all__ = ["Federation", "Job", "Task", "connect", "job"]
+__all__ = ["Federation", "Job", "Scores", "Split", "Task", "classification", "connect", "job", "per_case"]

@@ -7,15 +7,17 @@ import os
 import select
 import socket
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from fedward.exchange import DivergedError
 from fedward.job_file import VARIABLE, Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, load_into
+from fedward.splits import Split, T, divide, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.weights import read_weights, without_wrapper
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import write_tensors
 
 __all__ = ["VARIABLE", "Arrays", "DivergedError", "Federation", "Job", "Metric", "Model", "Task", "connect", "job"]
@@ -63,11 +65,15 @@ class Federation:
             this and the next two when the iteration begins, which also says that the site is ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
+        test_cases: cases kept out of training and validation. `split` sets it; a job with `data.testFraction` needs it.
     """
 
     def __init__(self, current: Job, training_cases: int, validation_cases: int, skipped_cases: int) -> None:
         self.site, self.data = current.site, current.folders[0]
         self.training_cases, self.validation_cases, self.skipped_cases = training_cases, validation_cases, skipped_cases
+        self.test_cases: int | None = None
+        self._used_patients: set[str] = set()  # for training or validation
+        self._test_patients: set[str] = set()
         self._job = current
         self._is_main = os.environ.get("RANK", "0") == "0"
         self._socket = socket.socket(socket.AF_UNIX)
@@ -76,7 +82,34 @@ class Federation:
         self._stopped = 0
         self._metric_names: dict[str, str] = {}  # the program's, by the name under which they are sent
 
+    def split(self, cases: Iterable[T], patients: Iterable[Any]) -> Split[T]:
+        """Divide cases by patient, as `data.validationFraction` and `data.testFraction` say, and set their numbers.
+
+        At an external site all cases are test cases.
+
+        Args:
+            cases: anything, such as files or positions in a data set.
+            patients: each case's patient, as text or a whole number.
+
+        Raises:
+            RefusedError: there is no case, or not one patient for each.
+        """
+        names = identifiers(patients, "patients")
+        split = divide(list(cases), names, self._job)
+        self.training_cases = len(split.training)
+        self.validation_cases = len(split.validation)
+        self.test_cases = len(split.test)
+        self._test_patients = set(divide(names, names, self._job).test)
+        self._used_patients = set(names) - self._test_patients
+        return split
+
     def __iter__(self) -> Iterator[Task]:
+        if self._job.plan["data"].get("testFraction") and self.test_cases is None and not is_external(self._job):
+            detail = (
+                "the job sets data.testFraction, but the program keeps no test cases; divide its cases with "
+                "federation.split(), and call task.submit_test() if task.tests"
+            )
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
         if not self._is_connected:
             self._connect()
         while (message := self._receive()) is not None and "finish" not in message:

@@ -7,10 +7,13 @@ import sys
 import time
 import warnings
 from collections.abc import Mapping
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedward.exchange import Exchange
 from fedward.models import Model, arrays_of
+from fedward.scores import Scores
+from fedward.splits import is_external
 from fedward_protocol.plan import MOST_METRICS, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -30,6 +33,7 @@ class Task:
         rounds: number of rounds in the job.
         trains: whether to train; otherwise only metrics are wanted.
         evaluates: whether metrics of the received model are wanted.
+        tests: whether the model is the delivered one, to be scored on the test cases; see `submit_test`.
         epochs: passes over the training data in this round; 0 where the task only evaluates or the job counts steps.
         steps: optimiser steps in this round; 0 where the task only evaluates or the job counts epochs.
         learning_rate: `training.optimizer.lr`, by the job's schedule over all rounds.
@@ -46,6 +50,9 @@ class Task:
         self.rounds: int = fields["rounds"]
         self.trains: bool = fields["trains"]
         self.evaluates: bool = fields["evaluates"]
+        self.tests: bool = fields.get("tests", False)
+        self._scores_file: str | None = fields.get("scores")
+        self._has_test_metrics = is_external(self._job)  # none of its cases has trained or selected the model
         self.epochs: int = fields["epochs"]
         self.steps: int = fields["steps"]
         self.learning_rate: float = fields["learning_rate"]
@@ -114,7 +121,13 @@ class Task:
                 )
                 raise RefusedError(Reason.TRAINING_FAILED, detail)
         wanted = self._job.plan["evaluation"]["metric"]
-        if self.evaluates and wanted and metrics and metric_name(wanted) not in map(metric_name, metrics):
+        if (
+            self.evaluates
+            and not self.tests
+            and wanted
+            and metrics
+            and metric_name(wanted) not in map(metric_name, metrics)
+        ):
             detail = (
                 f"evaluation.metric is {wanted}, but the program reports {', '.join(metrics)}; set it to one of them"
             )
@@ -136,7 +149,7 @@ class Task:
         Args:
             model: the trained model; not read where the task does not train.
             samples: number of training cases behind it: its weight in the average.
-            metrics: by name; values that are not finite are left out.
+            metrics: by name, or from `per_case` or `classification`; values that are not finite are left out.
             steps: optimiser steps taken.
             loss: mean training loss.
             epsilon: privacy loss of a patient in this job so far, if the program trains with differential privacy.
@@ -151,7 +164,9 @@ class Task:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if self.stopped or not self._federation._is_main:
             return
-        means = self._means(metrics or {})
+        means = self._means(self._of_the_right_split(metrics or {}))
+        if means and isinstance(metrics, Scores) and self._scores_file:
+            Path(self._scores_file).write_text(metrics.single.to_json())
         if self.trains:
             if samples < 1:
                 raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
@@ -161,6 +176,18 @@ class Task:
         result |= {"epsilon": float(epsilon), "delta": float(delta)}
         self._federation._send(submitted={**result, "number": self._number, "seconds": self._seconds})
         self._is_answered = True
+
+    def submit_test(self, metrics: Mapping[str, Metric]) -> None:
+        """Return the delivered model's metrics on the test cases, instead of `submit` where `tests` is true.
+
+        Raises:
+            RefusedError: this task is no test.
+        """
+        if not self.tests:
+            detail = f"the program called task.submit_test() in round {self.round}; call it only if task.tests"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        self._has_test_metrics = True
+        self.submit({}, 0, metrics)
 
     def proximal_term(self, model: Any) -> Any:
         """Return FedProx's penalty μ/2 · ‖w - w_global‖², to be added to the loss; μ is `training.proximal`.
@@ -186,11 +213,26 @@ class Task:
         self._seconds[self._stage] += now - self._since
         self._stage, self._since = stage, now
 
+    def _of_the_right_split(self, metrics: Mapping[str, Metric]) -> Mapping[str, Metric]:
+        """Return the metrics unless they are of other cases than the task's. A faulty test does not cost the model."""
+        patients = set(metrics.single.patients) if isinstance(metrics, Scores) else set()
+        if not self.tests and patients & self._federation._test_patients:
+            detail = "the validation scores include test patients; score those only if task.tests"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        if self.tests and (not self._has_test_metrics or patients & self._federation._used_patients):
+            message = "no test is reported: if task.tests, score the test cases only, and call task.submit_test()"
+            warnings.warn(message, stacklevel=3)
+            return {}
+        return metrics
+
     def _means(self, metrics: Mapping[str, Metric]) -> dict[str, tuple[float, int]]:
         """Return each metric's sum over cases and their number."""
         means = {}
+        cases = self._federation.validation_cases
+        if self.tests and self._federation.test_cases is not None:
+            cases = self._federation.test_cases
         for name, value in metrics.items():
-            count = self._federation.validation_cases or 1
+            count = cases or 1
             total, count = value if isinstance(value, tuple) else (float(value) * count, count)
             if math.isfinite(total):
                 means[metric_name(name)] = (float(total), int(count))

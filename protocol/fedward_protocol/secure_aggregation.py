@@ -135,7 +135,7 @@ class FixedPoint:
     """
 
     def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:
-        self._sites, self._cap = len(plan.sites), weight_cap(plan)
+        self._sites, self._cap = len(plan.training_sites), weight_cap(plan)
         self._units = {
             spec.name: 2.0 ** (exponent - 31) * self._sites for spec, exponent in zip(layout.specs, ranges, strict=True)
         }

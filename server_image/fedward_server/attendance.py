@@ -9,6 +9,7 @@ from functools import partial
 
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, negotiate, peer_identity, to_message
+from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.calls import Context, count_refusal, refusing
@@ -22,8 +23,9 @@ from fedward_server.messages import (
     instruction_for,
     masking_step,
     read_metrics,
+    read_summaries,
 )
-from fedward_server.state import JobState, Phase, Step
+from fedward_server.state import JobState, Step
 
 _LONGEST_TEXT = 200
 
@@ -115,7 +117,9 @@ class Attendance:
                 self._job.connections.of(site).progress = message.progress
             case "evaluation":
                 check_metrics(message.evaluation.metrics, self._job.plan.evaluation.most_metrics)
-                await self._job.record(partial(_evaluated, site, message.evaluation))
+                Summaries.read(message.evaluation.summaries).check(message.evaluation.metrics)
+                make_event = _tested if message.evaluation.test else _evaluated
+                await self._job.record(partial(make_event, site, message.evaluation))
             case "masking":
                 await self._job.record(partial(_posted, site, message.masking))
             case "failure":
@@ -145,7 +149,7 @@ def _posted(site: str, post: pb.MaskingPost, state: JobState, now: float) -> eve
 
 def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -> events.SiteEvaluated | None:
     check_not_dismissed(site, state)
-    if state.phase is not Phase.EVALUATING or site in state.evaluations:
+    if not state.awaits_validation(site):
         return None
     if state.latest is None or evaluation.model_digest != state.latest.digest:
         raise RefusedError(Reason.WRONG_MODEL, "an evaluation of another model than the last")
@@ -155,7 +159,19 @@ def _evaluated(site: str, evaluation: pb.Evaluation, state: JobState, now: float
         round=state.latest.round,
         metrics=read_metrics(evaluation.metrics),
         seconds=evaluation.evaluate_seconds,
+        summaries=read_summaries(evaluation.summaries),
     )
+
+
+def _tested(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -> events.SiteTested | None:
+    check_not_dismissed(site, state)
+    if site not in state.untested_sites:
+        return None
+    if state.best is None or (evaluation.round, evaluation.model_digest) != (state.best.round, state.best.digest):
+        raise RefusedError(Reason.WRONG_MODEL, "a test of another model than the delivered one")
+    evaluation.DiscardUnknownFields()
+    stored = evaluation.SerializeToString(deterministic=True)
+    return events.SiteTested(at=now, site=site, round=state.round, evaluation=stored)
 
 
 def _failed(site: str, failure: pb.Refusal, state: JobState, now: float) -> events.SiteFailed | None:

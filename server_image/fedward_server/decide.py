@@ -136,6 +136,8 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
     if state.phase is Phase.WAITING:
         verdict = start_training(_delivery(state, {}, away), rounds, state.opened_at, now)
         return _act_on(verdict, events.TrainingStarted(at=now), state)
+    if state.tested is not None:
+        return _decide_test(state, away, now)
     if (without_masks := _decide_lost_masks(state, away, now)) is not None:
         return without_masks
     if masking is not None and masking.step != Step.MASK:
@@ -196,7 +198,24 @@ def _decide_evaluation(state: JobState, away: Mapping[str, float], now: float) -
     rule = end_evaluation if rounds.count else close_round
     verdict = rule(_delivery(state, arrived, away), rounds, state.opened_at, now)
     missing = tuple(site for site in state.expected_sites if site not in arrived)
-    return _act_on(verdict, events.JobCompleted(at=now, missing=missing), state)
+    ending = events.ModelSelected if state.plan.test_sites else events.JobCompleted
+    return _act_on(verdict, ending(at=now, missing=missing), state)
+
+
+def _decide_test(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:
+    """Wait for each site that has not failed until the deadline. A test needs no quorum, and cannot be made up for."""
+    plan = state.plan
+    allowed_s = plan.rounds.deadline_s + plan.rounds.grace_s
+
+    def deadline(site: str) -> float:
+        if not plan.evaluation.train_alone or plan.is_external(site):
+            return state.opened_at + allowed_s
+        # Training alone takes all rounds again, and two more evaluations.
+        ends_at = state.opened_at + (plan.rounds.count + 3) * allowed_s
+        return min(ends_at, max(away[site], state.opened_at) + allowed_s) if site in away else ends_at
+
+    closes_at = max(map(deadline, set(state.untested_sites) - state.failed_sites.keys()), default=now)
+    return Wait(closes_at) if now < closes_at else Record(events.JobCompleted(at=now, missing=state.untested_sites))
 
 
 def _act_on(verdict: Proceed | QuorumLost | Wait, ending: events.AnyEvent, state: JobState) -> Record | Wait:
@@ -218,7 +237,9 @@ def _delivery(state: JobState, arrived: Mapping[str, float], away: Mapping[str, 
 
 def _quorum_lost(state: JobState, left: int, now: float) -> events.JobFailed:
     gone = ", ".join(f"{name} ({site.reason_gone})" for name, site in state.sites.items() if site.reason_gone)
-    message = f"{left} of {len(state.plan.sites)} sites are left, the quorum is {state.plan.rounds.quorum}: {gone}"
+    message = (
+        f"{left} of {len(state.plan.training_sites)} sites are left, the quorum is {state.plan.rounds.quorum}: {gone}"
+    )
     # Such a site can take part in another attempt, which has new masks.
     has_lost_masks = any(site.reason_gone is Reason.SECURE_AGGREGATION_FAILED for site in state.sites.values())
     reason = Reason.MASKS_LOST if has_lost_masks else Reason.QUORUM_LOST

@@ -34,6 +34,8 @@ class Report(Record):
     evaluate_seconds: float
     train_seconds: float
     steps: int
+    summaries: bytes = Field(b"", exclude_if=lambda value: not value)
+    """A serialised `Summaries` message."""
 
 
 class Release(Record):
@@ -171,6 +173,25 @@ class SiteEvaluated(Event):
     round: int
     metrics: Mapping[str, Mean]
     seconds: float
+    summaries: bytes = Field(b"", exclude_if=lambda value: not value)
+    """A serialised `Summaries` message."""
+
+
+class ModelSelected(Event):
+    """The last model is evaluated, except at the sites that are `missing`; the sites now test the best one."""
+
+    kind: Literal["ModelSelected"] = "ModelSelected"
+    missing: tuple[str, ...]
+
+
+class SiteTested(Event):
+    """A site evaluated the delivered model on its test cases, after `round`."""
+
+    kind: Literal["SiteTested"] = "SiteTested"
+    site: str
+    round: int
+    evaluation: bytes
+    """A serialised `Evaluation` message."""
 
 
 class JobCompleted(Event):
@@ -200,6 +221,8 @@ AnyEvent = (
     | RoundClosed
     | ModelMade
     | SiteEvaluated
+    | ModelSelected
+    | SiteTested
     | JobCompleted
     | JobFailed
 )

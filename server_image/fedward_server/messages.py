@@ -9,6 +9,7 @@ from typing import cast
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections
@@ -16,6 +17,11 @@ from fedward_server.state import JobState, Phase, Step
 
 MOST_FILTERS = 64
 _DIGEST_NBYTES = 32
+_AWAITED = {
+    Phase.TRAINING: "the other sites' updates",
+    Phase.AGGREGATING: "the next model",
+    Phase.EVALUATING: "the other sites' evaluations",
+}
 
 
 def check_caller(peer: Identity, *allowed: Identity) -> None:
@@ -110,6 +116,7 @@ def check_header(header: pb.UpdateHeader, state: JobState, largest: int) -> None
             Reason.BAD_SAMPLE_COUNT, f"{header.samples}, of {announced or 'an unknown number'} announced"
         )
     check_metrics(header.report.metrics, state.plan.evaluation.most_metrics)
+    Summaries.read(header.report.summaries).check(header.report.metrics)
 
 
 def check_round(header: pb.UpdateHeader, state: JobState) -> None:
@@ -120,6 +127,8 @@ def check_round(header: pb.UpdateHeader, state: JobState) -> None:
     """
     check_not_dismissed(header.site, state)
     check_job(header.job, state)
+    if state.plan.is_external(header.site):
+        raise RefusedError(Reason.WRONG_ROUND, "an external site takes part in no round")
     if header.round == 0 or header.round > state.round:
         raise RefusedError(Reason.WRONG_ROUND, f"it is for round {header.round}, the job is at {state.round}")
     if header.round < state.round or state.phase is not Phase.TRAINING:
@@ -138,7 +147,17 @@ def read_metrics(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, events.Mean]
 
 
 def read_report(report: pb.UpdateReport) -> events.Report:
-    return events.Report.model_validate(report, from_attributes=True)
+    fields = {name: getattr(report, name) for name in events.Report.model_fields}
+    return events.Report.model_validate(fields | {"summaries": read_summaries(report.summaries)}, from_attributes=True)
+
+
+def read_summaries(summaries: pb.Summaries) -> bytes:
+    """Return summaries as the journal stores them, without unknown fields."""
+    return Summaries.read(summaries).message().SerializeToString(deterministic=True)
+
+
+def _summaries_message(stored: bytes) -> pb.Summaries | None:
+    return pb.Summaries.FromString(stored) if stored else None
 
 
 def read_release(header: pb.UpdateHeader) -> events.Release | None:
@@ -155,7 +174,11 @@ def metrics_map(metrics: Mapping[str, events.Mean]) -> dict[str, pb.MeanMetric]:
 
 
 def report_message(report: events.Report) -> pb.UpdateReport:
-    return pb.UpdateReport(metrics=metrics_map(report.metrics), **report.model_dump(exclude={"metrics"}))
+    return pb.UpdateReport(
+        metrics=metrics_map(report.metrics),
+        summaries=_summaries_message(report.summaries),
+        **report.model_dump(exclude={"metrics", "summaries"}),
+    )
 
 
 def release_message(release: events.Release | None) -> pb.Release | None:
@@ -170,13 +193,24 @@ def _contributed_round(state: JobState, site: str) -> int | None:
     return part.update.round if part else 0
 
 
+def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Evaluate:
+    contributed = _contributed_round(state, site)
+    if contributed is not None and state.best_parts is not None:
+        contributed = state.best_parts.get(site, 0)
+    instruction = pb.Evaluate(model=model_ref(best), contributed_round=contributed, test=True)
+    if state.plan.evaluation.train_alone and state.initial is not None and not state.plan.is_external(site):
+        instruction.initial.CopyFrom(model_ref(state.initial))
+    return instruction
+
+
 def instruction_for(state: JobState, site: str) -> pb.HubMessage:
     """Return what the site should do in this state."""
     if state.sites[site].is_dismissed:
         return pb.HubMessage(abort=pb.Refusal(reason=Reason.SITE_REVOKED.value))
     if state.failure is not None:
         return pb.HubMessage(abort=_failure_message(state.failure))
-    latest, why = state.latest, "the other sites"
+    latest = state.latest
+    why = _AWAITED.get(state.phase, "the other sites")
     contributed = _contributed_round(state, site)
     match state.phase:
         case Phase.TRAINING if site not in state.round_sites:
@@ -187,16 +221,12 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
                 round=state.round, model=model_ref(latest), evaluate=evaluate, contributed_round=contributed
             )
             return pb.HubMessage(train=train)
-        case Phase.EVALUATING if latest is not None and site not in state.evaluations:
+        case Phase.EVALUATING if state.best is not None and site in state.untested_sites:
+            return pb.HubMessage(evaluate=_test_instruction(state, site, state.best))
+        case Phase.EVALUATING if latest is not None and state.awaits_validation(site):
             return pb.HubMessage(evaluate=pb.Evaluate(model=model_ref(latest), contributed_round=contributed))
         case Phase.COMPLETED if state.best is not None:
             return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best)))
-        case Phase.TRAINING:
-            why = "the other sites' updates"
-        case Phase.AGGREGATING:
-            why = "the next model"
-        case Phase.EVALUATING:
-            why = "the other sites' evaluations"
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
@@ -252,7 +282,7 @@ def site_state(state: JobState, connections: Connections, name: str) -> str:
         return "Lost" if state.sites[name].cases is not None else "Absent"
     if name in state.arrivals and not state.is_over:
         return "Submitted"
-    return "Training" if state.phase is Phase.TRAINING else "Attending"
+    return "Training" if state.phase is Phase.TRAINING and not state.plan.is_external(name) else "Attending"
 
 
 def _site_status(state: JobState, connections: Connections, name: str) -> pb.SiteStatus:
@@ -302,6 +332,10 @@ class History:
                 self._opened_at, self._arrivals, self._closed = event.at, {}, None
             case events.SiteEvaluated():
                 yield _evaluation(event)
+            case events.SiteTested():
+                evaluation = pb.Evaluation.FromString(event.evaluation)
+                test = pb.SiteTest(site=event.site, evaluation=evaluation, round=event.round, received_at=event.at)
+                yield pb.Observation(site_test=test)
 
     def _round(self, closed: events.RoundClosed, made: events.ModelMade) -> Iterator[pb.Observation]:
         counted = [self._arrivals[site] for site in sorted(closed.counted)]
@@ -326,6 +360,8 @@ def round_of(observation: pb.Observation) -> int:
     """Return the round that an entry of the history belongs to."""
     if observation.WhichOneof("body") == "round_closed":
         return observation.round_closed.round
+    if observation.WhichOneof("body") == "site_test":
+        return observation.site_test.round
     return observation.site_round.round
 
 
@@ -347,7 +383,11 @@ def _part(arrival: events.UpdateArrived, share: float) -> pb.Observation:
 
 
 def _evaluation(event: events.SiteEvaluated) -> pb.Observation:
-    report = pb.UpdateReport(metrics=metrics_map(event.metrics), evaluate_seconds=event.seconds)
+    report = pb.UpdateReport(
+        metrics=metrics_map(event.metrics),
+        evaluate_seconds=event.seconds,
+        summaries=_summaries_message(event.summaries),
+    )
     return pb.Observation(
         site_round=pb.SiteRound(
             round=event.round,

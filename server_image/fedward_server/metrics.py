@@ -17,6 +17,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_server import events
@@ -129,7 +130,8 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield "metric", (metric,), value
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
-        yield "best_score", (plan.evaluation.metric,), state.best_score
+        mean = name_of_mean(plan.evaluation.metric)
+        yield "best_score", (mean if mean in state.scores else plan.evaluation.metric,), state.best_score
     states = [site_state(state, job.connections, name) for name in plan.sites]
     for each in SITE_STATES:
         yield "sites", (each,), states.count(each)
@@ -169,7 +171,7 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
     part = site.part
     latest = state.latest.round if state.latest is not None else 0
     counted = part.update.round if part is not None else 0
-    yield "site_round_lag", (name,), latest - counted
+    yield "site_round_lag", (name,), 0 if state.plan.is_external(name) else latest - counted
     if latest:
         yield "site_weight", (name,), part.share if part is not None and counted == latest else 0.0
     if part is None:

@@ -7,9 +7,11 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fedward_protocol.plan import Plan, first_names
+from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
+from fedward_server.scores import Evaluated, combine
 
 Step = pb.MaskingStep
 
@@ -113,6 +115,11 @@ class JobState:
     sites: Mapping[str, Site] = field(default_factory=dict)
     failure: events.JobFailed | None = None
     last_event_at: float = 0.0
+    initial: events.Model | None = None
+    tested: frozenset[str] | None = None
+    """The sites that have tested the best model; None until it is selected."""
+    best_parts: Mapping[str, int] | None = None
+    """Each site's last aggregated round up to the best model; None while no score has selected one."""
 
     @property
     def dismissed_sites(self) -> frozenset[str]:
@@ -121,8 +128,8 @@ class JobState:
 
     @property
     def expected_sites(self) -> tuple[str, ...]:
-        """The other sites, in the plan's order."""
-        return tuple(name for name in self.plan.sites if not self.sites[name].is_dismissed)
+        """The other sites that train, in the plan's order."""
+        return tuple(name for name in self.plan.training_sites if not self.sites[name].is_dismissed)
 
     @property
     def round_sites(self) -> tuple[str, ...]:
@@ -133,6 +140,19 @@ class JobState:
         if masking.step == Step.CHECK_CONSISTENCY and self.closed is not None:
             return tuple(site for site in self.expected_sites if site in self.closed.counted)
         return tuple(site for site in self.expected_sites if site in masking.posts.get(masking.step - 1, ()))
+
+    @property
+    def untested_sites(self) -> tuple[str, ...]:
+        """The sites whose test the job is waiting for."""
+        if self.tested is None or self.phase is not Phase.EVALUATING:
+            return ()
+        done = self.tested | self.dismissed_sites
+        return tuple(site for site in self.plan.test_sites if site not in done)
+
+    def awaits_validation(self, site: str) -> bool:
+        """Return whether the job is waiting for a site's validation of the last model."""
+        is_open = self.phase is Phase.EVALUATING and self.tested is None
+        return is_open and site not in self.evaluations and not self.plan.is_external(site)
 
     @property
     def can_aggregate(self) -> bool:
@@ -163,8 +183,8 @@ class JobState:
 
     @property
     def kept_models(self) -> tuple[events.Model, ...]:
-        """The models that must not be deleted: the latest, the one before and the best."""
-        models = (self.latest, self.previous, self.best)
+        """The models that must not be deleted: the latest, the one before, the best, and one to train alone from."""
+        models = (self.latest, self.previous, self.best, self.initial if self.plan.evaluation.train_alone else None)
         return tuple({model.round: model for model in models if model is not None}.values())
 
     @property
@@ -222,9 +242,12 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
             return _take_model(state, event)
         case events.SiteEvaluated():
             return _take_evaluation(state, event)
+        case events.ModelSelected():
+            return replace(_score_last(state), tested=frozenset(), opened_at=event.at)
+        case events.SiteTested():
+            return replace(state, tested=frozenset({event.site, *(state.tested or ())}))
         case events.JobCompleted():
-            reports = {site: state.evaluations[site].metrics for site in state.plan.sites if site in state.evaluations}
-            return replace(_score(state, state.latest, reports), phase=Phase.COMPLETED)
+            return replace(_score_last(state) if state.tested is None else state, phase=Phase.COMPLETED)
         case events.JobFailed():
             return replace(state, phase=Phase.FAILED, failure=event)
 
@@ -265,7 +288,7 @@ def _start_attempt(state: JobState, event: events.AttemptStarted) -> JobState:
     if state.can_aggregate and not has_wrong_shares:
         return replace(state, phase=Phase.AGGREGATING)
     state = replace(state, closed=None, opened_at=event.at)  # sites unmask only what is of their own attempt
-    if state.round == 0:
+    if state.round == 0 and state.tested is None:
         return replace(state, phase=Phase.WAITING)
     if state.latest is not None and state.latest.round == state.last_round:
         return replace(state, phase=Phase.EVALUATING)
@@ -288,9 +311,14 @@ def _close_round(state: JobState, event: events.RoundClosed) -> JobState:
     return replace(state, phase=Phase.AGGREGATING, closed=event, masking=masking)
 
 
+def _score_last(state: JobState) -> JobState:
+    reports = {site: state.evaluations[site] for site in state.plan.sites if site in state.evaluations}
+    return _score(state, state.latest, reports)
+
+
 def _score_round(state: JobState, closed: events.RoundClosed) -> JobState:
     """Score the model that the round's sites evaluated, which is the one they started from."""
-    reports = {site: state.arrivals[site].report.metrics for site in state.plan.sites if site in closed.counted}
+    reports = {site: state.arrivals[site].report for site in state.plan.sites if site in closed.counted}
     state = _score(state, state.latest, reports)
     patience = state.plan.rounds.patience
     is_last = patience is not None and state.evaluations_without_gain >= patience
@@ -302,7 +330,7 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
         state = _score_round(state, state.closed)
     state = replace(state, latest=event.model, previous=state.latest, best=state.best or event.model)
     if event.model.round == 0:
-        return state
+        return replace(state, initial=event.model)
     if state.best_score is None:
         state = replace(state, best=event.model)
     counted = state.closed.counted if state.closed is not None else ()
@@ -321,21 +349,20 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     return _start_masking(state)
 
 
-def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Mapping[str, events.Mean]]) -> JobState:
+def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Evaluated]) -> JobState:
     """Publish the sites' metrics of a model, average them over all cases, and keep the best model.
 
     The reports come in site order, so that the sums are the same on every replay.
     """
-    for name, metrics in reports.items():
+    for name, report in reports.items():
+        metrics = report.metrics
         if metrics and model is not None:
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
-    scores = {}
-    for name in sorted(state.metric_names):
-        means = [report[name] for report in reports.values() if name in report]
-        if count := sum(mean.count for mean in means):
-            scores[name] = sum(mean.sum for mean in means) / count
+    scores = combine(list(reports.values()), state.metric_names)
     state = replace(state, scores=scores or state.scores)
-    found, before = scores.get(state.plan.evaluation.metric), state.best_score
+    metric = state.plan.evaluation.metric
+    found = scores.get(metric, scores.get(name_of_mean(metric)))
+    before = state.best_score
     if found is None:
         return state
     is_worse = before is not None and (
@@ -345,4 +372,5 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ma
         return replace(state, evaluations_without_gain=state.evaluations_without_gain + 1)
     # At equal scores the later model is kept, which was trained longer, but counts as no gain.
     without_gain = state.evaluations_without_gain + 1 if found == before else 0
-    return replace(state, best=model, best_score=found, evaluations_without_gain=without_gain)
+    parts = {name: site.part.update.round for name, site in state.sites.items() if site.part}
+    return replace(state, best=model, best_parts=parts, best_score=found, evaluations_without_gain=without_gain)

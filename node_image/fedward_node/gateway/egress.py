@@ -78,6 +78,7 @@ def evaluation(message: pb.Evaluation, min_cases: int, most_metrics: int = MOST_
         model_digest=message.model_digest,
         metrics=_metrics(message.metrics, min_cases, most_metrics),
         evaluate_seconds=_seconds(message.evaluate_seconds),
+        test=message.test,
     )
 
 

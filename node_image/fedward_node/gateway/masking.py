@@ -280,7 +280,7 @@ class _Site:
             certificate = x509.load_pem_x509_certificate(keys.certificate)
             names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
             identity = Identity(self._plan.federation, "site", site)
-            if site not in self._plan.sites or identity.uri not in names.get_values_for_type(
+            if site not in self._plan.training_sites or identity.uri not in names.get_values_for_type(
                 x509.UniformResourceIdentifier
             ):
                 raise ValueError("the certificate is another site's")

@@ -18,7 +18,7 @@ import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from pydantic import JsonValue, ValidationError
 
-from fedward_node.gateway import egress
+from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter, window_options
 from fedward_node.gateway.masking import Masking
@@ -91,6 +91,7 @@ class Plans:
 
     def __init__(self, state: Path) -> None:
         self._folder, self._digests = state / "plans", state / "plan-digests"
+        self.splits = evaluations.Splits(state)
         adopt_expiries(self._folder)
 
     def add(self, token: JobToken, text: bytes) -> Plan:
@@ -240,6 +241,7 @@ class Session:
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
         self._requested = b""  # digest of the model whose evaluation the hub has requested
+        self._requests_test = False
         self._is_secure = False
         self._most_metrics = MOST_METRICS
         self._exports = set(self._token.exports)
@@ -288,7 +290,7 @@ class Session:
         self._most_metrics = plan.evaluation.most_metrics
         if plan.training.differential_privacy:
             self._exports.discard("gpuUtilisation")  # it depends on the sizes of the batches, which are secret
-        self._training_cases = message.hello.training_cases
+        self._training_cases = 0 if plan.is_external(self._token.site) else message.hello.training_cases
         self._is_secure = plan.aggregation.is_secure
         hello = egress.hello(message.hello, self._token.min_cases)
         if self._is_secure:
@@ -331,27 +333,38 @@ class Session:
                 self._metrics.show_progress(message.progress)
                 return pb.SiteMessage(progress=progress)
             case "evaluation":
-                evaluation = egress.evaluation(message.evaluation, self._token.min_cases, self._most_metrics)
-                if evaluation.model_digest != self._requested:
-                    _log.warning("dropped an evaluation that the hub did not request")
-                    return None
-                self._requested = b""
-                await self._audit.write(
-                    "evaluation",
-                    self._token,
-                    round=evaluation.round,
-                    model=evaluation.model_digest.hex(),
-                    metrics=metric_facts(evaluation.metrics),
-                )
-                self._metrics.evaluations.inc()
-                self._metrics.show_evaluation(evaluation.metrics)
-                return pb.SiteMessage(evaluation=evaluation)
+                return await self._filter_evaluation(message.evaluation)
             case "failure":
                 failure = egress.failure(message.failure)
                 _log.error("the trainer cannot take part; its log has the details", extra={"reason": failure.reason})
                 await self._audit.write("failure", self._token, reason=failure.reason)
                 return pb.SiteMessage(failure=failure)
         return None
+
+    async def _filter_evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
+        plan = self._plans.get(self._token)
+        evaluation = egress.evaluation(received, self._token.min_cases, self._most_metrics)
+        evaluations.release(received, evaluation, self._token, plan)
+        if (evaluation.model_digest, evaluation.test) != (self._requested, self._requests_test):
+            _log.warning("dropped an evaluation that the hub did not request")
+            return None
+        if not self._plans.splits.allow(evaluation, self._token, plan):
+            _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
+            return None
+        self._requested = b""
+        await self._audit.write(
+            "evaluation",
+            self._token,
+            round=evaluation.round,
+            model=evaluation.model_digest.hex(),
+            split="test" if evaluation.test else "validation",
+            metrics=metric_facts(evaluation.metrics),
+            **evaluations.summary_facts(evaluation),
+        )
+        self._metrics.evaluations.inc()
+        if not evaluation.test:
+            self._metrics.show_evaluation(evaluation.metrics)
+        return pb.SiteMessage(evaluation=evaluation)
 
     async def _relay_down(self, call: AttendCall, context: AttendContext) -> None:
         # The hub is connected once it has sent something; a write succeeds without it.
@@ -362,6 +375,7 @@ class Session:
                     self._requested = message.train.model.digest
                 if message.WhichOneof("body") == "evaluate":
                     self._requested = message.evaluate.model.digest
+                    self._requests_test = message.evaluate.test
                 self.is_finished |= message.WhichOneof("body") == "finish"
                 if message.WhichOneof("body") == "masking":
                     post = await self._masking.answer(self._token, self._plans.get(self._token), message.masking)

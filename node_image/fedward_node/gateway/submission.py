@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 import grpc
 from pydantic import TypeAdapter
 
-from fedward_node.gateway import egress
+from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter
 from fedward_node.gateway.filters import Release, filter_update
@@ -104,7 +104,10 @@ class Submissions:
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
         check_sender(token, part.header.job, part.header.site)
         header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
+        evaluations.release(part.header.report, header.report, token, plan)
         loss = egress.privacy_loss(part.header)
+        if plan.is_external(token.site):
+            raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
         if header.samples < token.min_cases:
             raise RefusedError(Reason.TOO_FEW_CASES, f"{header.samples} training cases, minCases is {token.min_cases}")
 
@@ -181,6 +184,7 @@ class Submissions:
             nbytes=header.nbytes,
             samples=header.samples,
             metrics=metric_facts(header.report.metrics),
+            **evaluations.summary_facts(header.report),
             filters=list(release.filters),
             # Null without a guarantee; an ε of 0 would be the strongest one.
             epsilon=release.epsilon or None,

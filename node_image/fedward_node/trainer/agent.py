@@ -15,6 +15,8 @@ from typing import Any, TypeVar
 
 import grpc
 
+from fedward_node.trainer.alone import train_alone
+from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task
 from fedward_node.trainer.session import (
@@ -34,6 +36,7 @@ from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.rpc import SUPPORTED
+from fedward_protocol.summaries import Summaries
 from fedward_protocol.tensors import TensorFile, Values, encode_update
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -107,6 +110,8 @@ class Agent:
         self._job = pb.JobRef(uid=token.job.uid, attempt=token.attempt)
         self._program, self._gateway, self._backoff = program, gateway, backoff
         self._state = State(assignment.state, assignment.plan)
+        self._folder = assignment.state
+        self._evaluations = Evaluations(assignment.state, assignment.plan)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._session: Session
@@ -175,6 +180,7 @@ class Agent:
                     continue  # repeated after a reconnection
                 await _cancel(work)
                 current, work = instruction, asyncio.create_task(self._follow(instruction))
+            await asyncio.to_thread(self._evaluations.write_table, current.model.digest)
             _log.info("finished")
         finally:
             await _cancel(work, receiving)
@@ -201,6 +207,8 @@ class Agent:
         match instruction:
             case pb.Train():
                 await self._train(instruction)
+            case pb.Evaluate() if instruction.test:
+                self._session.send(await self._test(instruction))
             case pb.Evaluate():
                 self._session.send(await self._evaluate(instruction))
             case pb.Wait():
@@ -227,7 +235,9 @@ class Agent:
         evaluates = instruction.evaluate and known is None
         task = Task(instruction.round, model, trained, evaluates, self._contributed_round(instruction))
         result = await self._run(task)
-        evaluation = self._store_evaluation(instruction.model, result) if task.evaluates else known or pb.Evaluation()
+        if task.evaluates:
+            known = await self._store_evaluation(instruction.model, result)
+        evaluation = known or pb.Evaluation()
         # Filters need exact values; they encode the update afterwards.
         encoding = "fp32" if self._plan.privacy.filters else self._plan.transport.encoding
         digest = await self._retry(lambda _: asyncio.to_thread(encode_difference, path, trained, model, encoding))
@@ -242,6 +252,7 @@ class Agent:
             delta=result.delta,
             report=pb.UpdateReport(
                 metrics=evaluation.metrics if instruction.evaluate else None,
+                summaries=evaluation.summaries if instruction.evaluate and evaluation.HasField("summaries") else None,
                 train_loss=result.loss,
                 fetch_seconds=fetch_s,
                 evaluate_seconds=evaluation.evaluate_seconds if instruction.evaluate else 0.0,
@@ -260,7 +271,32 @@ class Agent:
             return known
         model = await self._fetch(ref, ref.round)
         task = Task(ref.round, model, None, evaluates=True, contributed_round=self._contributed_round(instruction))
-        return self._store_evaluation(ref, await self._run(task))
+        return await self._store_evaluation(ref, await self._run(task))
+
+    async def _test(self, instruction: pb.Evaluate) -> pb.Evaluation:
+        ref = instruction.model
+        test = self._evaluations.test(ref.digest)
+        if test is None:
+            model = await self._fetch(ref, ref.round)
+            contributed = self._contributed_round(instruction)
+            result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
+            test = await asyncio.to_thread(self._evaluations.summarise, ref, result, is_test=True)
+            self._evaluations.store_test(test)
+        if self._plan.evaluation.train_alone and instruction.HasField("initial") and not test.summaries.gains:
+            await self._add_gains(test, instruction.initial)
+        return test
+
+    async def _add_gains(self, test: pb.Evaluation, initial: pb.ModelRef) -> None:
+        federated = self._evaluations.scores(test.model_digest, "test")
+        if federated is None or not federated.cases:
+            _log.warning("training alone is skipped: it needs test scores from fedward.per_case() or classification()")
+            return
+        model = await self._fetch(initial, test.round)
+        self._report(test.round, "evaluate")
+        if alone := await train_alone(self._program, self._plan, model, self._folder):
+            found = await asyncio.to_thread(gains, federated, alone, test.metrics)
+            test.summaries.MergeFrom(Summaries(gains=found).message())
+            self._evaluations.store_test(test)
 
     def _contributed_round(self, instruction: pb.Train | pb.Evaluate) -> int:
         if instruction.HasField("contributed_round"):
@@ -268,11 +304,8 @@ class Agent:
         # Hubs of earlier releases do not send it, but with a full quorum every site was part of every round.
         return instruction.model.round if self._plan.rounds.quorum == len(self._plan.sites) else 0
 
-    def _store_evaluation(self, ref: pb.ModelRef, result: Result) -> pb.Evaluation:
-        metrics = {name: pb.MeanMetric(sum=total, count=count) for name, (total, count) in result.metrics.items()}
-        evaluation = pb.Evaluation(
-            round=ref.round, model_digest=ref.digest, metrics=metrics, evaluate_seconds=result.evaluate_s
-        )
+    async def _store_evaluation(self, ref: pb.ModelRef, result: Result) -> pb.Evaluation:
+        evaluation = await asyncio.to_thread(self._evaluations.summarise, ref, result)
         self._state.store_evaluation(evaluation)
         return evaluation
 

@@ -15,13 +15,14 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
 from fedward import forkserver
 from fedward.__main__ import FAILURE
 from fedward.client import VARIABLE, Job
+from fedward.scores import CaseScores
 from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
@@ -70,6 +71,7 @@ class Task:
         output: the file for the trained weights; None for a task that only evaluates.
         evaluates: whether to evaluate the model.
         contributed_round: the last aggregated round with an update of this site; 0 if none is known.
+        tests: whether to evaluate on the test cases.
     """
 
     round: int
@@ -77,6 +79,7 @@ class Task:
     output: Path | None
     evaluates: bool
     contributed_round: int = 0
+    tests: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +96,7 @@ class Result:
     epsilon: float = 0.0
     """Privacy loss of a patient in the job so far; 0 where the program does not say."""
     delta: float = 0.0
+    scores: CaseScores | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,6 +227,10 @@ class ProgramProcess:
         self._connected: list[dict[str, Any]]
         self._number = 0
 
+    def another(self, plan: Plan, state: Path) -> ProgramProcess:
+        """Return a second program on the same data."""
+        return ProgramProcess(plan, self._job.site, self._job.folders, state)
+
     async def start(self) -> Cases:
         """Start the program and wait until it has connected."""
         await require_allocated_gpus()
@@ -290,7 +298,10 @@ class ProgramProcess:
 
     async def _run(self, task: Task, report: Callable[[Progress], None]) -> Result:
         self._number += 1
-        self._send(task=self._fields(task))
+        # A file, because the scores of many cases exceed any limit for messages.
+        scores_file = self._state / "scores.json"
+        scores_file.unlink(missing_ok=True)
+        self._send(task=self._fields(task) | {"tests": task.tests, "scores": str(scores_file.absolute())})
         try:
             while "submitted" not in (message := await self._next()):
                 if "progress" in message:
@@ -302,7 +313,8 @@ class ProgramProcess:
         metrics = {name: (total, count) for name, (total, count) in found["metrics"].items()}
         seconds = (found["seconds"]["evaluate"], found["seconds"]["train"])
         privacy_loss = (found["epsilon"], found["delta"])
-        return Result(found["samples"], metrics, found["steps"], found["loss"], *seconds, *privacy_loss)
+        scores = CaseScores.from_json(scores_file.read_bytes()) if scores_file.exists() else None
+        return Result(found["samples"], metrics, found["steps"], found["loss"], *seconds, *privacy_loss, scores=scores)
 
     async def _stop_task(self) -> None:
         """Ask the program to stop its task; end the program if it does not."""

@@ -1,0 +1,161 @@
+"""Scores of single cases. They stay at the site; the trainer agent sends only their sums."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import numpy as np
+
+from fedward.splits import identifiers
+from fedward_protocol.estimates.histograms import Histogram, histograms
+from fedward_protocol.estimates.predictions import Predictions, by_class
+from fedward_protocol.estimates.roc import pooled_auc
+from fedward_protocol.plan.evaluation import AUC, metric_name
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+@dataclass(frozen=True)
+class CaseScores:
+    """One evaluation. Each list but `classes` has an entry for each case; the last three are a classifier's."""
+
+    cases: list[str]
+    patients: list[str]
+    values: dict[str, list[float]]
+    probabilities: list[Any] | None = None
+    labels: list[Any] | None = None
+    classes: list[str] | None = None
+
+    def to_json(self) -> str:
+        """Serialise the scores."""
+        return json.dumps(vars(self))
+
+    @classmethod
+    def from_json(cls, text: str | bytes) -> CaseScores:
+        """Read the result of `to_json`."""
+        return cls(**json.loads(text))
+
+    def histograms(self) -> dict[str, Histogram]:
+        """Return a classifier's histogram of each class."""
+        if not (self.probabilities and self.labels):
+            return {}
+        return histograms(self.probabilities, self.labels, self.patients, self.classes)
+
+    def predictions(self) -> dict[str, Predictions]:
+        """Return a classifier's predictions of each class, with the positions of the cases as their `patients`."""
+        if not (self.probabilities and self.labels):
+            return {}
+        return by_class(self.probabilities, self.labels, None, self.classes)
+
+
+class Scores(dict[str, Any]):
+    """Metrics for `task.submit`, each as its sum over cases and their number. Plain metrics can be added by name."""
+
+    def __init__(self, single: CaseScores) -> None:
+        super().__init__()
+        self.single = single
+        for name, values in single.values.items():
+            known = [value for value in values if not math.isnan(value)]
+            self[name] = (float(sum(known)), len(known))
+        if single.probabilities is not None:
+            auc = pooled_auc([single.histograms()])
+            # A site with one class only has no AUC, but its cases count in the pooled one.
+            self[AUC] = (0.0, 0) if auc is None else (auc * len(single.cases), len(single.cases))
+
+    def __or__(self, other: Any) -> Any:
+        # The plain dictionary that `dict` returns would lose the single cases.
+        joined = Scores(self.single)
+        joined.update({**self, **other})
+        return joined
+
+
+def per_case(values: Mapping[str, Any], *, cases: Iterable[Any], patients: Iterable[Any]) -> Scores:
+    """Return metrics that get confidence intervals, and a table of single cases that stays at the site.
+
+    Args:
+        values: for each metric a list, array or tensor (cases,); NaN where a case has no such score.
+        cases: a different name for each case.
+        patients: each case's patient; the cases' names again if every patient has one case.
+
+    Raises:
+        RefusedError: the arguments do not fit together.
+    """
+    return Scores(_case_scores(values, cases, patients))
+
+
+def classification(
+    probabilities: Any,
+    labels: Any,
+    *,
+    cases: Iterable[Any],
+    patients: Iterable[Any],
+    classes: Sequence[str] | None = None,
+    values: Mapping[str, Any] | None = None,
+) -> Scores:
+    """Return a classifier's `auc` and `accuracy`. The hub computes the AUC of all sites' cases together.
+
+    Args:
+        probabilities: (cases,) of the positive class, or (cases, classes); after sigmoid or softmax.
+        labels: class numbers (cases,), or 0 and 1 (cases, classes) if a case can have several. NaN means unknown.
+        cases: as in `per_case`.
+        patients: likewise.
+        classes: their names, the same at every site; by default their numbers.
+        values: further metrics, as in `per_case`.
+
+    Raises:
+        RefusedError: the arguments do not fit together, or are logits.
+    """
+    single = replace(
+        _case_scores(values or {}, cases, patients),
+        probabilities=_numbers(probabilities, "probabilities").tolist(),
+        labels=_numbers(labels, "labels").tolist(),
+        classes=None if classes is None else [metric_name(f"c{name}")[1:] for name in classes],
+    )
+    if not len(single.cases) == len(single.probabilities or ()) == len(single.labels or ()):
+        raise _refused("fedward.classification() needs probabilities and a label for each case")
+    if AUC in single.values:
+        raise _refused("fedward.classification() computes auc itself; remove it from values")
+    try:
+        return Scores(replace(single, values={"accuracy": _accuracy(single), **single.values}))
+    except ValueError as error:
+        raise _refused(f"fedward.classification(): {error}") from error
+
+
+def _accuracy(single: CaseScores) -> list[float]:
+    """Return 1 for each case whose known labels are all predicted, else 0; NaN without any."""
+    correct = np.full(len(single.cases), np.nan)
+    for each in single.predictions().values():
+        correct[each.patients] = np.fmin(correct[each.patients], each.is_predicted == each.is_positive)
+    return [float(each) for each in correct]
+
+
+def _case_scores(values: Mapping[str, Any], cases: Iterable[Any], patients: Iterable[Any]) -> CaseScores:
+    single = CaseScores(identifiers(cases, "cases"), identifiers(patients, "patients"), {})
+    count = len(single.cases)
+    if len(set(single.cases)) < count:
+        raise _refused("two cases have the same name; name each differently, and score it once")
+    if len(single.patients) != count:
+        raise _refused("the numbers of cases and patients differ; pass each case's patient")
+    for name, given in values.items():
+        numbers = _numbers(given, name)
+        if not len(numbers) == numbers.size == count:
+            raise _refused(f"the metric {name} needs one value for each case; use NaN where a case has none")
+        single.values[name] = numbers.ravel().tolist()
+    return single
+
+
+def _numbers(values: Any, what: str) -> Any:
+    """Convert an array, a tensor on any device, or a list of those."""
+    try:
+        rows = values.tolist() if hasattr(values, "tolist") else values
+        return np.array([each.tolist() if hasattr(each, "tolist") else each for each in rows], np.float64)
+    except (TypeError, ValueError):
+        # NumPy's message would quote a value.
+        raise _refused(f"{what} must be numbers, equally many for each case") from None
+
+
+def _refused(detail: str) -> RefusedError:
+    return RefusedError(Reason.TRAINING_FAILED, detail)

@@ -1,0 +1,54 @@
+"""The table of single cases, the worst first. It names patients, and stays at the site."""
+
+from __future__ import annotations
+
+import csv
+import io
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from fedward.scores import CaseScores
+from fedward_protocol.plan import Evaluation, metric_name
+
+_ERROR = "label_error"
+"""Of a classifier: the largest distance between a probability and its label."""
+
+
+def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> bytes:
+    """Return the cases of all splits as CSV, ordered by a classifier's error, the job's metric, or else the first."""
+    rows = [row for split, scores in splits.items() for row in _rows(split, scores)]
+    columns = list(dict.fromkeys(name for row in rows for name in row))
+    metrics = [metric_name(name) for scores in splits.values() for name in scores.values]
+    key = next((name for name in (_ERROR, evaluation.metric, *metrics) if name in columns), "")
+    sign = -1 if key == _ERROR or evaluation.direction == "minimize" else 1
+    rows.sort(key=lambda row: sign * row[key] if key in row else math.inf)
+
+    text = io.StringIO()
+    writer = csv.DictWriter(text, columns)
+    writer.writeheader()
+    writer.writerows(rows)
+    return text.getvalue().encode("utf-8-sig", errors="backslashreplace")
+
+
+def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
+    rows: list[dict[str, Any]] = [
+        {"case": _as_text(case), "patient": _as_text(patient), "split": split}
+        for case, patient in zip(scores.cases, scores.patients, strict=True)
+    ]
+    for name, values in scores.values.items():
+        for row, value in zip(rows, values, strict=True):
+            if not math.isnan(value):
+                row[metric_name(name)] = value
+    for name, found in scores.predictions().items():
+        for position, probability, label in zip(found.patients, found.scores, found.is_positive, strict=True):
+            row = rows[position]
+            row[_ERROR] = max(row.get(_ERROR, 0.0), abs(float(probability) - int(label)))
+            row[f"label_{name}"] = int(label)
+            row[f"probability_{name}"] = float(probability)
+    return rows
+
+
+def _as_text(name: str) -> str:
+    """Keep a spreadsheet from running a name as a formula."""
+    return f"'{name}" if name.lstrip().startswith(("=", "+", "-", "@")) else name

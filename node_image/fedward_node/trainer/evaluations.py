@@ -1,0 +1,114 @@
+"""Keep the scores of single cases, and reduce them to the sums that may leave."""
+
+from __future__ import annotations
+
+import gzip
+import logging
+from collections.abc import Container, Mapping, Sequence
+from pathlib import Path
+
+from fedward.scores import CaseScores
+from fedward_node.trainer.case_table import case_table
+from fedward_node.trainer.program import Result
+from fedward_protocol.estimates.means import Moments, summarise
+from fedward_protocol.estimates.roc import auc_difference
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC, metric_name
+from fedward_protocol.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+TABLE = "cases.csv"
+"""In the trainer's state folder."""
+
+_log = logging.getLogger(__name__)
+
+
+class Evaluations:
+    """The scores of each evaluated model, any of which may become the delivered one."""
+
+    def __init__(self, state: Path, plan: Plan) -> None:
+        self._plan = plan
+        self._table = state / TABLE
+        # By job, not by plan: a run with added rounds may deliver a model of the earlier ones.
+        self._scores = state / "scores" / metric_name(plan.job.uid)
+        self._tests = state / plan.digest().hex()[:16] / "tests"
+
+    def summarise(self, model: pb.ModelRef, result: Result, *, is_test: bool = False) -> pb.Evaluation:
+        """Store a result's single cases, and return what is sent of it."""
+        evaluation = pb.Evaluation(
+            round=model.round,
+            model_digest=model.digest,
+            metrics={name: pb.MeanMetric(sum=total, count=count) for name, (total, count) in result.metrics.items()},
+            evaluate_seconds=result.evaluate_s,
+            test=is_test,
+        )
+        if (scores := result.scores) is not None:
+            path = self._path(model.digest, "test" if is_test else "validation")
+            write_file(path, gzip.compress(scores.to_json().encode(), compresslevel=1))
+            moments = _moments(scores.values, scores.patients, result.metrics)
+            evaluation.summaries.CopyFrom(Summaries(moments, scores.histograms()).message())
+        return evaluation
+
+    def scores(self, model_digest: bytes, split: str) -> CaseScores | None:
+        """Return a model's single cases of "validation" or "test", if the program reported any."""
+        path = self._path(model_digest, split)
+        return CaseScores.from_json(gzip.decompress(path.read_bytes())) if path.exists() else None
+
+    def test(self, model_digest: bytes) -> pb.Evaluation | None:
+        """Return a model's test, if it has been done."""
+        path = self._tests / f"{model_digest.hex()}.pb"
+        return pb.Evaluation.FromString(path.read_bytes()) if path.exists() else None
+
+    def store_test(self, evaluation: pb.Evaluation) -> None:
+        """Store a test, so that it is not repeated."""
+        write_file(self._tests / f"{evaluation.model_digest.hex()}.pb", evaluation.SerializeToString())
+
+    def write_table(self, model_digest: bytes) -> Path | None:
+        """Write the table of the delivered model's single cases; None if there are none."""
+        found = {split: self.scores(model_digest, split) for split in ("validation", "test")}
+        splits = {split: scores for split, scores in found.items() if scores and scores.cases}
+        if not splits:
+            self._table.unlink(missing_ok=True)
+            return None
+        write_file(self._table, case_table(splits, self._plan.evaluation))
+        return self._table
+
+    def _path(self, model_digest: bytes, split: str) -> Path:
+        return self._scores / f"{model_digest.hex()}.{split}.json.gz"
+
+
+def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> dict[str, Moments]:
+    """Return the paired differences of two models; cases are matched by name."""
+    positions = {case: position for position, case in enumerate(alone.cases)}
+    if positions.keys() != set(federated.cases):
+        _log.warning("the model trained alone was tested on other cases; give the cases the same names at each start")
+        return {}
+    order = [positions[case] for case in federated.cases]
+    differences = {
+        name: [value - alone.values[name][position] for value, position in zip(values, order, strict=True)]
+        for name, values in federated.values.items()
+        if name in alone.values
+    }
+    found = _moments(differences, federated.patients, metrics)
+    if AUC in metrics and federated.probabilities and federated.labels and alone.probabilities:
+        paired = [alone.probabilities[position] for position in order]
+        if difference := auc_difference(federated.probabilities, paired, federated.labels, federated.patients):
+            found[AUC] = difference
+    return found
+
+
+def _moments(
+    values: Mapping[str, Sequence[float]], patients: Sequence[str], metrics: Container[str]
+) -> dict[str, Moments]:
+    found = {}
+    for name, own in values.items():
+        try:
+            moments = summarise(own, patients)
+            moments.check()
+        except (ValueError, OverflowError):
+            _log.warning("the metric %s gets no interval, because its values are too large", name)
+            continue
+        if moments.patients and metric_name(name) in metrics:
+            found[metric_name(name)] = moments
+    return found

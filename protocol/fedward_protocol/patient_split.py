@@ -1,0 +1,30 @@
+"""Choose validation and test patients by a hash, so that every machine and every restart chooses the same."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+
+
+def validation_patients(patients: set[str], usable: set[str], fraction: float, seed: int) -> set[str]:
+    """Return the first `fraction` of the patients: of two or more usable ones at least one, and never all."""
+    ranked = _ranked(patients, seed)
+    held_out = set(ranked[: round(fraction * len(ranked))])
+    if candidates := [patient for patient in ranked if patient in usable]:
+        held_out.add(candidates[0])
+        held_out.discard(candidates[-1])
+    return held_out
+
+
+def reserve_for_test(patients: set[str], usable: set[str], count: int, seed: int) -> set[str]:
+    """Return the last `count` of the patients that would train: at least one usable one, unless it is the only one."""
+    ranked = _ranked(patients, seed)[::-1]
+    reserved = set(ranked[:count])
+    if candidates := [patient for patient in ranked if patient in usable]:
+        reserved.add(candidates[0])
+        reserved.discard(candidates[-1])
+    return reserved
+
+
+def _ranked(patients: Iterable[str], seed: int) -> list[str]:
+    return sorted(patients, key=lambda each: hashlib.sha256(f"{seed}:{each}".encode(errors="surrogatepass")).digest())
