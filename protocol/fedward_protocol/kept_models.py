@@ -45,7 +45,7 @@ class Receipt(_Stored):
 
     Attributes:
         model: as the hub announced it.
-        needs_local: whether the plan has `model.local`.
+        needs_local: whether the model is whole only with the site's values of `model.local`.
         files: those that are complete, by name.
         problem: the reason why the model's file is not among them.
     """

@@ -43,6 +43,7 @@ CONNECT_S = 5.0
 
 AttendContext = grpc.aio.ServicerContext[pb.SiteMessage, pb.HubMessage]
 AttendCall = grpc.aio.StreamStreamCall[pb.SiteMessage, pb.HubMessage]
+Deliver = Callable[[JobToken, Plan, pb.Finish, AttendContext], Awaitable[None]]
 
 _log = logging.getLogger(__name__)
 
@@ -237,7 +238,16 @@ class Session:
         is_finished: whether the hub has finished the job.
     """
 
-    def __init__(self, token: JobToken, plans: Plans, masking: Masking, audit: JobAudit, metrics: JobMetrics) -> None:
+    def __init__(
+        self,
+        token: JobToken,
+        plans: Plans,
+        masking: Masking,
+        audit: JobAudit,
+        metrics: JobMetrics,
+        deliver: Deliver | None = None,
+    ) -> None:
+        self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
         self._requested = b""  # digest of the model whose evaluation the hub has requested
@@ -269,6 +279,9 @@ class Session:
                 if up.done():
                     up.result()
                 await down
+            except grpc.aio.AioRpcError:
+                if not self.is_finished:  # otherwise the error could overtake the trainer's `Finish`
+                    raise
             except RefusedError as refused:
                 if refused.reason is Reason.SECURE_AGGREGATION_FAILED:
                     await self._decline(hello, stub, refused)
@@ -381,6 +394,8 @@ class Session:
                     post = await self._masking.answer(self._token, self._plans.get(self._token), message.masking)
                     async with self._sending:
                         await call.write(pb.SiteMessage(masking=post))
+                elif message.WhichOneof("body") == "finish" and self._deliver is not None:
+                    await self._deliver(self._token, self._plans.get(self._token), message.finish, context)
                 else:
                     await context.write(message)
                 message = await call.read()

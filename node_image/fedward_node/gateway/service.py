@@ -18,8 +18,10 @@ from pydantic import JsonValue
 
 from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.delivery import Deliveries
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.model_store import ModelStore
 from fedward_node.gateway.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.submission import Submissions, SubmitContext
 from fedward_protocol import logs, rpc
@@ -50,6 +52,7 @@ _OWN_TEXT = frozenset(
 _log = logging.getLogger(__name__)
 
 FetchContext = grpc.aio.ServicerContext[pb.FetchModelRequest, bytes]
+KeepContext = grpc.aio.ServicerContext[pb.OwnFilePart, pb.KeepFileReply]
 FetchModel = grpc.aio.UnaryStreamMultiCallable[pb.FetchModelRequest, bytes]
 
 
@@ -57,7 +60,7 @@ class Gateway:
     """Serves this site's trainers.
 
     Args:
-        state: folder for the ledger and for what is resumed after a restart.
+        state: folder for the ledger, the kept models and what is resumed after a restart.
         append: writes to the audit log, as `AuditLog.append`.
         certificates: the site's.
         operator_key: verifies job tokens.
@@ -83,6 +86,8 @@ class Gateway:
         self._aggregators = Aggregators(certificates.current)
         self._masking = Masking(state / "masking", certificates.current)
         self._submissions = Submissions(state, self._masking, self._audit, metrics)
+        self._models = ModelStore(state / "models")
+        self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
         self._outages: defaultdict[str, LogThrottle] = defaultdict(LogThrottle)
 
@@ -95,6 +100,9 @@ class Gateway:
                     self.attend, pb.SiteMessage.FromString, pb.HubMessage.SerializeToString
                 ),
                 "FetchModel": grpc.unary_stream_rpc_method_handler(self.fetch_model, pb.FetchModelRequest.FromString),
+                "KeepFile": grpc.stream_unary_rpc_method_handler(
+                    self.keep_file, pb.OwnFilePart.FromString, pb.KeepFileReply.SerializeToString
+                ),
                 "SubmitUpdate": grpc.stream_stream_rpc_method_handler(
                     self.submit_update, pb.UpdatePart.FromString, pb.UpdateReply.SerializeToString
                 ),
@@ -111,12 +119,15 @@ class Gateway:
         self._masking.sweep({job.uid for job in jobs})  # first: only its release shows that a mask was used
         self._submissions.sweep({job.uid for job in jobs})
         self._metrics.sweep(jobs)
+        self._models.sweep(now)
 
     async def attend(self, _: object, context: AttendContext) -> None:
         """Relay a trainer's session until the hub ends it or the token expires."""
         async with self._authorized(context, "Attend") as token:
             self._metrics.show_budget(token)
-            session = Session(token, self._plans, self._masking, self._audit, self._metrics.of(token.job))
+            session = Session(
+                token, self._plans, self._masking, self._audit, self._metrics.of(token.job), self._deliveries.deliver
+            )
             async with self._aggregators.connect(token, for_session=True) as channel:
                 self._outages.pop(token.job.uid, None)
                 try:
@@ -157,6 +168,12 @@ class Gateway:
             if reply.WhichOneof("body") == "refusal":
                 self._report(token.job, rpc.from_message(reply.refusal))
             await context.write(reply)
+
+    async def keep_file(self, parts: AsyncIterator[pb.OwnFilePart], context: KeepContext) -> pb.KeepFileReply:
+        """Store a trainer's own file with its job's model. The hub takes no part in this."""
+        async with self._authorized(context, "KeepFile") as token:
+            await self._deliveries.keep_file(token, parts)
+        return pb.KeepFileReply()
 
     @asynccontextmanager
     async def _authorized(self, context: grpc.aio.ServicerContext[Any, Any], call: str) -> AsyncIterator[JobToken]:

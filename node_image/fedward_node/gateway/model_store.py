@@ -1,0 +1,119 @@
+"""The site's kept models on disk. They share the volume of the ledger, so they must never fill it."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+from collections.abc import Collection
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from fedward_protocol.files import digest_file, sync_directory, write_file
+from fedward_protocol.kept_models import MODEL, PLAN, RECEIPT, KeptFile, Receipt, list_models
+from fedward_protocol.reasons import Reason, RefusedError
+
+RESERVE_NBYTES = 2 << 30
+"""Stays free for the ledger, and for an audit log on the same disk; a quarter of a volume below 8 GiB."""
+ABANDONED_AFTER = timedelta(hours=1)
+
+
+class ModelStore:
+    """A folder for each job. A file counts once the job's receipt lists it."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+
+    def find(self, plan_digest: str) -> Receipt | None:
+        """Return a job's receipt; None if there is none, or it is damaged."""
+        try:
+            return Receipt.model_validate_json((self._root / plan_digest / RECEIPT).read_bytes())
+        except (FileNotFoundError, ValueError):
+            return None
+
+    def create(self, receipt: Receipt, plan: bytes) -> None:
+        """Store a job's plan and first receipt."""
+        self.check_reserve(len(plan))
+        write_file(self._folder(receipt) / PLAN, plan)
+        self.update(receipt)
+        sync_directory(self._root)
+        sync_directory(self._root.parent)
+
+    def update(self, receipt: Receipt) -> None:
+        receipt.write(self._folder(receipt))
+
+    def draft(self, receipt: Receipt, name: str) -> Path:
+        """Return where a file is written until it is complete and verified."""
+        return self._folder(receipt) / f"{name}.part"
+
+    def verify(self, receipt: Receipt, name: str, expected: KeptFile) -> None:
+        """Make a draft durable, and check it.
+
+        Raises:
+            RefusedError: WRONG_DIGEST.
+        """
+        draft = self.draft(receipt, name)
+        with draft.open("ab") as file:
+            os.fsync(file.fileno())
+        found = digest_file(draft)
+        if (found.digest.hex(), found.nbytes) != (expected.sha256, expected.nbytes):
+            raise RefusedError(Reason.WRONG_DIGEST, f"{name} is not the announced file")
+
+    def commit(self, receipt: Receipt, name: str, file: KeptFile) -> None:
+        """Add a verified draft to the job's files."""
+        self.draft(receipt, name).replace(self._folder(receipt) / name)
+        self.update(receipt.with_file(name, file))
+
+    def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
+        """Return the jobs beyond the policy's number.
+
+        Jobs with and without weights are counted apart, so that a failed delivery never displaces a model.
+        """
+        others = [each for each in list_models(self._root).models if each.plan_digest != newest.plan_digest]
+        alike = [each for each in others if (MODEL in each.files) == (MODEL in newest.files)]
+        return alike[keep - 1 :]
+
+    def remove(self, receipt: Receipt) -> None:
+        folder = self._folder(receipt)
+        # The receipt goes last, so that an interrupted removal is repeated.
+        for path in folder.glob("*.safetensors"):
+            path.unlink(missing_ok=True)
+        shutil.rmtree(folder, ignore_errors=True)
+
+    def check_room(self, nbytes: int, displaced: Collection[Receipt] = ()) -> None:
+        """Check that all models, without those that the new one displaces, will take half of the volume at most.
+
+        Raises:
+            RefusedError: STORAGE_FULL.
+        """
+        leaving = {self._folder(each) for each in displaced}
+        needed = nbytes
+        for path in self._root.glob("*/*"):
+            with contextlib.suppress(FileNotFoundError):  # another job has renamed its draft
+                needed += 0 if path.parent in leaving else path.stat().st_size
+        allowed = shutil.disk_usage(self._root.parent).total // 2
+        if needed > allowed:
+            detail = f"models would take {needed} bytes and may take {allowed}, half of the gateway's state volume"
+            raise RefusedError(Reason.STORAGE_FULL, f"{detail}; enlarge it, or lower keepModels in the policy")
+        self.check_reserve(nbytes)
+
+    def check_reserve(self, nbytes: int) -> None:
+        """Check that a write leaves the reserve free. Call it for each chunk: other jobs write too.
+
+        Raises:
+            RefusedError: STORAGE_FULL.
+        """
+        usage = shutil.disk_usage(self._root.parent)
+        reserve = min(RESERVE_NBYTES, usage.total // 4)
+        if usage.free - nbytes < reserve:
+            detail = f"{usage.free} bytes are free, and {reserve} are reserved for ledger and audit log"
+            raise RefusedError(Reason.STORAGE_FULL, f"{detail}; enlarge the gateway's state volume")
+
+    def sweep(self, now: datetime) -> None:
+        """Delete the drafts of transfers that a crash has ended for good."""
+        for path in self._root.glob("*/*.part"):
+            if path.stat().st_mtime < (now - ABANDONED_AFTER).timestamp():
+                path.unlink()
+
+    def _folder(self, receipt: Receipt) -> Path:
+        return self._root / receipt.plan_digest
