@@ -38,3 +38,8 @@ def damaged(where: str, error: ValidationError) -> InputError:
 def printable(text: str) -> str:
     """Remove escape sequences and control characters, except for line feeds and tabs."""
     return re.sub(r"\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x08\x0b-\x1f\x7f-\x9f]", "", text)
+
+
+def visible(text: str) -> str:
+    """Escape control characters, line breaks and undecodable bytes, so that a name can still be recognised."""
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)

@@ -1,4 +1,4 @@
-"""The commands `fedward data check` and `fedward data split`."""
+"""The commands `fedward data import`, `fedward data check` and `fedward data split`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Annotated
 
 import typer
 
-from fedward_cli.errors import FAILED, InputError
+from fedward_cli.errors import FAILED, InputError, visible
 
-data = typer.Typer(no_args_is_help=True, help="Check data sets, and split one into simulated hospitals.")
+data = typer.Typer(no_args_is_help=True, help="Import DICOM, check data sets, and split one into simulated hospitals.")
 
 Layout = Annotated[str, typer.Option("--format", help="Layout of the folder, as in data.format.")]
 PatientPattern = Annotated[
@@ -24,6 +24,48 @@ Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases in me
 def register(app: typer.Typer) -> None:
     """Add the group `data`."""
     app.add_typer(data, name="data")
+
+
+@data.command("import")
+def import_dicom(
+    source: Annotated[str, typer.Argument(help="A folder, a zip archive or a DICOMweb address. It is only read.")],
+    out: Annotated[Path | None, typer.Argument(help="The data set: a new folder, or an earlier import's.")] = None,
+    rules: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Which series are channels, and which structures are labels.")
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only list series and structures, as a draft of the rules.")
+    ] = False,
+    state: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR", help="For the pseudonyms' key and mapping. Default: ~/.local/state/fedward/import."
+        ),
+    ] = None,
+    workers: Annotated[
+        int | None, typer.Option(min=1, help="Number of cases in memory at a time. Default: one for each core.")
+    ] = None,
+    studies: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="For a PACS: one Study Instance UID on each line.")
+    ] = None,
+    token_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its bearer token.")] = None,
+    ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
+    retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
+) -> None:
+    """Turn DICOM with SEG or RTSTRUCT contours into a data set. Exits with 1 if something could not be imported.
+
+    Run it again to resume, or to add new studies. Faces and burnt-in text are not removed.
+    """
+    from fedward_cli.data.importing import Origin, run_import
+
+    if out is None and not dry_run:
+        raise InputError("give the data set's folder after the source, or --dry-run")
+    origin = Origin(source, studies, token_file, ca_file, retries)
+    with _progress() as progress:
+        text, is_complete = run_import(origin, None if dry_run else out, rules, state, workers, progress)
+    typer.echo(text)
+    if not is_complete:
+        raise typer.Exit(FAILED)
 
 
 @data.command()
@@ -106,8 +148,6 @@ def _progress() -> Iterator[Callable[[str, int], None]]:
     from rich.console import Console
     from rich.markup import escape
     from rich.progress import Progress, TaskID
-
-    from fedward_cli.data.text import visible
 
     console = Console(stderr=True)
     tasks: dict[str, TaskID] = {}

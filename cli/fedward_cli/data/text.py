@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from fedward_cli.data.check import Report
 from fedward_cli.data.split import TEST, SplitResult
+from fedward_cli.errors import visible as visible
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey
 from fedward_protocol.comparison import listed, per_axis
@@ -18,11 +19,6 @@ _WIDTH = 100
 _INDENT = 12
 _MOST_OF_A_CODE = 4
 _AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
-
-
-def visible(text: str) -> str:
-    """Escape control characters, line breaks and undecodable bytes, so that a name can still be recognised."""
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
 
 
 def check_text(report: Report) -> str:

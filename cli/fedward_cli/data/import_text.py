@@ -1,0 +1,98 @@
+"""What `fedward data import` prints."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_cli.errors import visible
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.importing.inventory import Inventory
+from fedward_imaging.importing.report import Findings, Report
+from fedward_imaging.importing.rules import Rules
+
+_SHOWN_PLACES = 3
+_SHOWN_STRUCTURES = 12
+
+
+def import_text(report: Report, out: Path) -> str:
+    """Describe a finished import."""
+    changes = ", ".join(f"{count} {change}" for change, count in sorted(report.changes.items()))
+    lines = [
+        *_findings(report),
+        f"{out}: {_totals(report)}",
+        f"  cases     {changes or 'none in this source; --dry-run lists its series'}",
+        f"  channels  {', '.join(report.channels)}",
+        f"  labels    {', '.join(f'{value} {name}' for name, value in report.labels.items()) or 'none'}",
+        f"  state     {report.state} has mapping.csv and findings.csv",
+        "Keep the state away from trainers. Faces and burnt-in text are not removed.",
+    ]
+    if report.labelled:
+        lines.append(f"Next: fedward data check {out}")
+    return "\n".join(map(visible, lines))
+
+
+def draft_text(inventory: Inventory, rules: Rules, report: Report) -> str:
+    """Write a rules file whose comments list the export's series and structures."""
+    comments = ["series  drawn  modality  description"]
+    for (modality, description), kind in sorted(inventory.kinds.items()):
+        volumes = f"  select one of {json.dumps(kind.volumes)}" if kind.volumes else ""
+        comments.append(f'{kind.series:6} {kind.drawn:6}  {modality:9} "{description}"{volumes}')
+    if inventory.structures:
+        comments += ["", "studies  structure"]
+        comments += [
+            f'{count:7}  "{name}" -> {_label(name, rules)}' for name, count in inventory.structures.most_common()
+        ]
+    comments += ["", *_findings(report), f"The rules below give {_totals(report)}."]
+    lines = [f"# {visible(comment)}".rstrip() for comment in comments]
+    for key, value in rules.model_dump(mode="json", by_alias=True, exclude_defaults=True).items():
+        if isinstance(value, dict) and value:
+            lines += [f"{key}:", *(f"  {_flow(name)}: {_flow(entry)}" for name, entry in value.items())]
+        else:
+            lines.append(f"{key}: {_flow(value)}")
+    if rules.labels is None:
+        lines += ["# labels:", "#   liver: [Liver, liver_1, Leber]"]
+    return "\n".join(lines)
+
+
+def finding_lines(kind: str, findings: Findings) -> Iterator[str]:
+    """Yield each message with its count and its first places."""
+    for message, places in sorted(findings.places.items()):
+        yield visible(f"{kind} ({len(places)}): {message}")
+        yield from (f"    {visible(place)}" for place in sorted(places)[:_SHOWN_PLACES])
+
+
+def _flow(value: object) -> str:
+    """Write YAML on one line, with quotes wherever a text could be read as something else."""
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key}: {_flow(entry)}" for key, entry in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_flow, value)) + "]"
+    is_word = isinstance(value, str) and value.isidentifier() and value.isascii() and value[0] != "_"
+    if is_word and str(value).lower() not in ("true", "false", "null"):
+        return str(value)
+    return visible(json.dumps(value, ensure_ascii=False))
+
+
+def _label(structure: str, rules: Rules) -> str:
+    try:
+        return rules.label_of(structure) or "no label"
+    except DicomError:
+        return "several labels"
+
+
+def _totals(report: Report) -> str:
+    return f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
+
+
+def _findings(report: Report) -> Iterator[str]:
+    if report.other_files:
+        yield f"left out ({report.other_files}): files that are no DICOM"
+    for message, places in sorted(report.unused.places.items()):
+        yield f"left out ({len(places)}): {message}"
+    if report.unmapped:
+        names = ", ".join(f'"{name}"' for name, _ in report.unmapped.most_common(_SHOWN_STRUCTURES))
+        yield f"left out ({len(report.unmapped)}): structures that are no label: {names}"
+    yield from finding_lines("note", report.notes)
+    yield from finding_lines("problem", report.problems)

@@ -1,0 +1,82 @@
+"""Run `fedward data import`."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from fedward_cli.data.import_text import draft_text, finding_lines, import_text
+from fedward_cli.data.pacs_files import read_studies, read_token
+from fedward_cli.data.rules_file import load_rules
+from fedward_cli.errors import InputError
+from fedward_cli.local.machine import cores
+from fedward_imaging.dicom.files import Source
+from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.run import import_dicom, preview
+from fedward_imaging.importing.sources import list_sources
+from fedward_imaging.importing.state import check_places, default_state
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The source, and the options for a PACS."""
+
+    source: str
+    studies: Path | None
+    token_file: Path | None
+    ca_file: Path | None
+    retries: int
+
+    @property
+    def path(self) -> Path | None:
+        return None if "://" in self.source else Path(self.source)
+
+
+def run_import(
+    origin: Origin,
+    out: Path | None,
+    rules_file: Path | None,
+    state: Path | None,
+    workers: int | None,
+    progress: Progress,
+) -> tuple[str, bool]:
+    """Import, or without `out` draft rules. Return the text to print, and whether all went well."""
+    rules = load_rules(rules_file) if rules_file else None
+    state = state or default_state()
+    workers = workers or cores()
+    report = Report()
+    try:
+        if out is not None:
+            check_places(origin.path, out, state)
+        sources = _sources(origin, state, report, progress)
+        if out is None:
+            inventory, rules = preview(sources, rules, workers, report, progress)
+            return draft_text(inventory, rules, report), True
+        import_dicom(sources, out, rules, state, workers, report, progress)
+    except CannotImportError as error:
+        raise InputError("\n".join([str(error), *finding_lines("problem", report.problems)])) from None
+    except sqlite3.DatabaseError as error:
+        raise InputError(f"{error}; free space in {state} and in TMPDIR, or restore the state") from None
+    has_cases = report.changes.total() > report.changes["removed"]
+    return import_text(report, out), has_cases and not report.problems.places
+
+
+def _sources(origin: Origin, state: Path, report: Report, progress: Progress) -> Iterable[Source]:
+    if origin.path is not None:
+        if origin.studies or origin.token_file or origin.ca_file:
+            raise InputError("--studies, --token-file and --ca-file are for a PACS; give its address with https://")
+        if not origin.source or not origin.path.exists():
+            raise InputError(f"{origin.source}: there is no such folder or zip archive")
+        return list_sources(origin.path.absolute(), report.problems.add)
+    if origin.studies is None:
+        raise InputError("a PACS needs --studies FILE, with one Study Instance UID on each line")
+    if origin.ca_file and not origin.ca_file.is_file():
+        raise InputError(f"--ca-file {origin.ca_file}: there is no such file")
+    from fedward_imaging.importing.dicomweb import Pacs  # takes longer to load than a small import
+
+    token = partial(read_token, origin.token_file) if origin.token_file else None
+    pacs = Pacs(origin.source, token, origin.ca_file, origin.retries)
+    return pacs.download(read_studies(origin.studies), state.absolute() / "downloads", report, progress)

@@ -1,0 +1,1 @@
+"""Turn a DICOM export into a data set; `run.import_dicom` puts the steps together."""

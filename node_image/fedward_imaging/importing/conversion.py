@@ -1,0 +1,111 @@
+"""Read a case's voxels and write its files. They hold voxels and their positions, and no text of any header."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import nibabel
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.structures import read_structures
+from fedward_imaging.importing.cases import Case, Parts, lacks
+from fedward_imaging.importing.channels import read_channels
+from fedward_imaging.importing.rules import Rules
+from fedward_imaging.io.writing import nifti_image
+
+ENDING = ".nii.gz"
+
+
+@dataclass(frozen=True, slots=True)
+class Task:
+    """A case to write into `folder`, which gets the layout of a data set."""
+
+    name: str
+    case: Case
+    parts: Parts
+    rules: Rules
+    values: dict[str, int]
+    folder: Path
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The files below the task's folder, labels first. With `failure` there are none, with `label_failure` images."""
+
+    files: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    failure: str = ""
+    label_failure: str = ""
+
+
+def convert(task: Task) -> Outcome:
+    """Write a case. If its labels cannot be used, it becomes an unlabelled one."""
+    outcome = Outcome()
+    try:
+        outcome.files += _write_labels(task, outcome.notes) if task.parts else []
+    except DicomError as error:
+        outcome = Outcome(label_failure=str(error))
+    images = "imagesTr" if outcome.files else "imagesTs"
+    try:
+        for number, volume in enumerate(read_channels(task.case.scan, task.rules.channels)):
+            outcome.files.append(_write(task, f"{images}/{task.name}_{number:04}", volume.values))
+            outcome.notes += volume.notes
+    except DicomError as error:
+        shutil.rmtree(task.folder, ignore_errors=True)
+        return Outcome(failure=str(error))
+    return outcome
+
+
+def _write_labels(task: Task, notes: list[str]) -> list[str]:
+    """Write one label map or, if labels overlap, a mask for each."""
+    shape = task.case.first.grid.shape
+    painted = np.zeros(shape, np.min_scalar_type(max(task.values.values())), order="F")
+    for label, mask in _masks(task, notes):
+        # Transposed, both are in memory order.
+        if task.rules.overlap == "keep" and painted.T[mask.T].any():
+            notes.append("labels overlap, so each has a mask; for one label map, set overlap: paint in the rules")
+            return [_write(task, f"labelsTr/{task.name}/{name}", own.view("u1")) for name, own in _masks(task, notes)]
+        painted.T[mask.T] = task.values[label]
+    return [_write(task, f"labelsTr/{task.name}", painted)]
+
+
+def _masks(task: Task, notes: list[str]) -> Iterator[tuple[str, NDArray[np.bool_]]]:
+    """Yield one label's mask at a time, in the order of the rules."""
+    grid = task.case.first.grid
+    drawings = {layer.drawing.digest: layer.drawing for versions in task.parts.values() for layer, _ in versions}
+    opened = {digest: read_structures(drawing.header) for digest, drawing in drawings.items()}
+    for label in task.rules.labels or ():
+        versions = task.parts.get(label, [])
+        mask = np.zeros(grid.shape, bool, order="F")
+        for layer, names in versions:
+            version = np.zeros_like(mask)
+            for name in names:
+                version |= opened[layer.drawing.digest].mask(name, layer.stack, grid)
+            if task.rules.repeated == "skip" and mask.any() and version.any() and (mask != version).any():
+                raise DicomError(
+                    f"several drawings differ in {label}; choose one with the rule drawings, or set repeated: union"
+                )
+            mask |= version
+        if not mask.any() and not task.rules.is_optional(label):
+            # Templates leave structures that nobody has drawn, whereas a program has looked for each.
+            if not all(layer.drawing.is_automatic for layer, _ in versions):
+                raise lacks([label])
+            notes.append(f"a program has left {label} empty, which counts as not in the scan")
+        yield label, mask
+    notes.extend(note for structures in opened.values() for note in structures.notes)
+
+
+def _write(task: Task, stem: str, values: NDArray[Any]) -> str:
+    path = task.folder / (stem + ENDING)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    nibabel.save(nifti_image(values, task.case.first.grid), path)
+    with path.open("rb") as file:
+        os.fsync(file.fileno())
+    return stem + ENDING

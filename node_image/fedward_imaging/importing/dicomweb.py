@@ -1,0 +1,189 @@
+"""Download studies from a PACS with DICOMweb (QIDO-RS and WADO-RS)."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import logging
+import re
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import requests
+from dicomweb_client.web import DICOMwebClient
+
+from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_protocol.files import replacing
+
+T = TypeVar("T")
+
+_PAGE = 1000
+_CONNECTIONS = 4
+_TIMEOUT_SECONDS = (10, 120)
+_LONGEST_WAIT_SECONDS = 60
+_TRANSIENT = frozenset({408, 429, 500, 502, 503, 504})
+_SERIES_UID = "0020000E"
+_INSTANCE_UID = "00080018"
+_INSTANCE_COUNT = "00201208"
+
+
+class _StudyError(Exception):
+    """A study cannot be downloaded; others may."""
+
+
+class Pacs:
+    """A DICOMweb service.
+
+    Args:
+        url: its root, such as https://pacs.example.org/dicom-web.
+        token: returns the bearer token. It is called for each request, because tokens expire.
+        ca_file: the authorities to trust instead of the public ones.
+        retries: of each request.
+    """
+
+    def __init__(self, url: str, token: Callable[[], str] | None, ca_file: Path | None, retries: int) -> None:
+        _check_address(url, has_token=token is not None)
+        self._url = url.rstrip("/")
+        self._token = token
+        self._ca_file = ca_file
+        self._retries = retries
+        self._of_thread = threading.local()
+        logging.getLogger("dicomweb_client").setLevel(logging.ERROR)  # it warns of each further page
+
+    def download(self, studies: Sequence[str], folder: Path, report: Report, progress: Progress) -> Iterator[Path]:
+        """Download the files that the folder lacks, and yield those of each study that is complete.
+
+        Without its last slices or one of its drawings, a study would look sound and be wrong.
+        """
+        folder.mkdir(0o700, parents=True, exist_ok=True)
+        with ThreadPoolExecutor(_CONNECTIONS) as threads:
+            for study in studies:
+                try:
+                    files = list(threads.map(partial(self._fetch, folder, study), self._instances(study)))
+                except _StudyError as error:
+                    report.problems.add(f"study {study}", str(error))
+                else:
+                    yield from files
+                progress("downloading studies", len(studies))
+
+    def _instances(self, study: str) -> list[tuple[str, str]]:
+        """Return the series and instance UIDs. A short page does not end the list, since servers cap its length."""
+        expected = self._request(partial(_count_instances, study))
+        found: set[tuple[str, str]] = set()
+        offset = 0
+        while page := self._request(partial(_list_instances, study, offset)):
+            if found.issuperset(page):  # the server ignores the offset
+                break
+            found.update(page)
+            offset += len(page)
+        if not found:
+            raise _StudyError("the PACS has no such study; check its Study Instance UID")
+        if len(found) < expected or (page and not expected):
+            raise _StudyError("the PACS does not list a study in full; raise its limit on results, or export files")
+        return sorted(found)
+
+    def _fetch(self, folder: Path, study: str, uids: tuple[str, str]) -> Path:
+        name = hashlib.sha256(ascii((self._url, uids)).encode()).hexdigest()[:32]
+        path = folder / study / f"{name}.dcm"
+        if not path.exists():
+            content = self._request(partial(_retrieve, study, *uids))
+            with replacing(path, 0o600) as file:
+                file.write(content)
+        return path
+
+    def _request(self, call: Callable[[DICOMwebClient], T]) -> T:
+        """Repeat a whole request: the library's own retries miss a response that breaks off."""
+        attempt = 0
+        while True:
+            try:
+                return call(self._client())
+            except requests.RequestException as error:
+                wait = _wait_after(error, attempt)
+                if wait is None or attempt == self._retries:
+                    raise self._explain(error) from error
+            except CannotImportError:
+                raise
+            except Exception as error:  # a malformed response makes its parser raise anything
+                raise self._explain(error) from error
+            time.sleep(wait)
+            attempt += 1
+
+    def _client(self) -> DICOMwebClient:
+        if not hasattr(self._of_thread, "client"):
+            session = requests.Session()
+            if self._token:
+                session.auth = partial(_authorise, self._token)
+            if self._ca_file:  # REQUESTS_CA_BUNDLE would take precedence over session.verify
+                session.get = partial(session.get, verify=str(self._ca_file))
+            self._of_thread.client = DICOMwebClient(self._url, session, permissive_uid=True, timeout=_TIMEOUT_SECONDS)
+            self._of_thread.client.set_http_retry_params(retry=False)
+        client: DICOMwebClient = self._of_thread.client
+        return client
+
+    def _explain(self, error: Exception) -> Exception:
+        if isinstance(error, requests.exceptions.SSLError):
+            return CannotImportError(f"TLS with {self._url} failed; check the host's name, and give its --ca-file")
+        if isinstance(error, requests.ConnectionError):
+            return CannotImportError(f"{self._url} cannot be reached; check the address, and run again to resume")
+        if not isinstance(error, requests.HTTPError):
+            kind = type(error).__name__
+            return _StudyError(f"a response is incomplete or no DICOMweb ({kind}); check the address, and run again")
+        status = error.response.status_code
+        if status == HTTPStatus.UNAUTHORIZED:
+            return CannotImportError(f"{self._url} refuses access (HTTP 401); give a valid token in --token-file")
+        remedies = {403: "check --token-file and its rights", 404: "check the address, which often ends in /dicom-web"}
+        return _StudyError(f"the PACS responds with HTTP {status}; {remedies.get(status, 'run again to resume')}")
+
+
+def _check_address(url: str, *, has_token: bool) -> None:
+    if not re.fullmatch(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(/[^\s?#]*)?", url):
+        raise CannotImportError("give the PACS as https://HOST/PATH without a query; a password belongs in ~/.netrc")
+    address = urlsplit(url)
+    if has_token and address.scheme == "http" and address.hostname not in ("localhost", "127.0.0.1", "::1"):
+        raise CannotImportError("the token would travel unencrypted; use an https address")
+
+
+def _authorise(token: Callable[[], str], request: Any) -> Any:
+    request.headers["Authorization"] = f"Bearer {token()}"
+    return request
+
+
+def _wait_after(error: Any, attempt: int) -> float | None:
+    """Return the seconds until the next attempt, or None if it would fail in the same way."""
+    if isinstance(error, requests.exceptions.SSLError | ValueError) and "EOF" not in str(error):
+        return None
+    wait = 0.5 * 2.0**attempt
+    if isinstance(error, requests.HTTPError):
+        if error.response.status_code not in _TRANSIENT:
+            return None
+        requested = error.response.headers.get("Retry-After", "")
+        wait = float(requested) if requested.isdecimal() else wait
+    return min(wait, _LONGEST_WAIT_SECONDS)
+
+
+def _count_instances(study: str, client: DICOMwebClient) -> int:
+    """Return how many files the server states for a study, or 0."""
+    found = client.search_for_studies(search_filters={"StudyInstanceUID": study}, fields=[_INSTANCE_COUNT])
+    counts = found[0].get(_INSTANCE_COUNT, {}).get("Value") if len(found) == 1 else None
+    return int(counts[0]) if counts else 0
+
+
+def _list_instances(study: str, offset: int, client: DICOMwebClient) -> list[tuple[str, str]]:
+    page = client.search_for_instances(study, limit=_PAGE, offset=offset, fields=[_SERIES_UID])
+    return [(str(each[_SERIES_UID]["Value"][0]), str(each[_INSTANCE_UID]["Value"][0])) for each in page]
+
+
+def _retrieve(study: str, series: str, instance: str, client: DICOMwebClient) -> bytes:
+    dataset = client.retrieve_instance(study, series, instance)
+    if dataset.SOPInstanceUID != instance:
+        raise ValueError("another instance")
+    content = io.BytesIO()
+    dataset.save_as(content)
+    return content.getvalue()

@@ -1,0 +1,149 @@
+"""Keep the data set's folder in step with its records, so that an import can be killed at any moment."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.description import DESCRIPTION, read_description
+from fedward_imaging.dicom.headers import SeriesInfo
+from fedward_imaging.importing.cases import Case, Parts
+from fedward_imaging.importing.conversion import ENDING
+from fedward_imaging.importing.report import Report
+from fedward_imaging.importing.rules import Rules
+from fedward_imaging.importing.state import Record, State
+from fedward_imaging.importing.vocabulary import words_of
+from fedward_protocol.files import write_file
+from fedward_protocol.labels import label_name
+
+
+def patient_of(info: SeriesInfo, rules: Rules) -> tuple[str, ...]:
+    """Return what identifies a patient. The ID's issuer does not count, because only some devices write it."""
+    name = " ".join(words_of(info.patient_name))
+    if rules.patient == "id" and info.patient_id:
+        return ("id", info.patient_id.casefold())
+    if rules.patient != "study" and name:
+        return ("name", name, info.birth_date)
+    return ("study", info.study_uid or info.series_uid)
+
+
+class Output:
+    """A data set under the present rules."""
+
+    def __init__(self, folder: Path, state: State, rules: Rules) -> None:
+        self.folder = folder
+        self.state = state
+        self.rules = rules
+        self.staging = folder / ".staging"
+        self.rules_digest = _digest(rules.model_dump(mode="json", exclude_defaults=True))
+        self._channels = [name if rule.suv else f"{name} as stored" for name, rule in rules.channels.items()]
+        # A label keeps its value for good, even while the rules leave it out.
+        self._all_values = state.setting("values")
+        for name in rules.label_names:
+            self._all_values.setdefault(label_name(name), len(self._all_values) + 1)
+        self.values: dict[str, int] = {name: self._all_values[label_name(name)] for name in rules.label_names}
+
+    def name_of(self, case: Case) -> str:
+        series = case.first.series
+        patient = self.state.pseudonym(*patient_of(series.info, self.rules))
+        scan = self.state.pseudonym("scan", series.info.study_uid, series.key)
+        return f"p{patient[:12]}_s{scan[:10]}"
+
+    def record_of(self, case: Case, parts: Parts) -> Record:
+        """Return a case's record, without files."""
+        rules = self.rules
+        series = [stack.series for stack in case.scan.values()]
+        info = series[0].info
+        uids = " ".join(each.info.series_uid for each in series)
+        place = str(series[0].headers[0].source)
+        images = [sorted(each.sop_uids) for each in series]
+        selections = [rule.select for rule in rules.channels.values()]
+        drawn = [(label, layer.drawing.digest, names) for label, own in parts.items() for layer, names in own]
+        painting = [drawn, rules.optional, rules.overlap, rules.repeated] if parts else []
+        inputs = {each.key: len(each.headers) for each in series}
+        inputs |= {layer.drawing.header.sop_uid: 1 for layer in case.layers}
+        return Record(
+            name=self.name_of(case),
+            origin=[info.patient_id, info.patient_name, info.study_date, info.study_uid, uids, place],
+            inputs=inputs,
+            fingerprint=_digest([images, selections, painting]),
+            rules=self.rules_digest,
+            channels=self._channels,
+            labels=sorted(rules.labels or ()) if parts else [],
+            drawn=list(parts),
+            files=[],
+        )
+
+    def fits(self, record: Record) -> bool:
+        """Return whether a case's files have the present channels and labels."""
+        return record.channels == self._channels and record.labels in ([], sorted(self.rules.labels or ()))
+
+    def is_whole(self, record: Record) -> bool:
+        return all((self.folder / file).exists() for file in record.files)
+
+    def forget_deleted(self) -> None:
+        """Drop the records of cases whose files somebody has deleted."""
+        for record in self.state.records():
+            if not any((self.folder / file).exists() for file in record.files):
+                self.state.forget(record.name)
+
+    def begin(self) -> None:
+        """Store the rules. While cases of different rules are mixed, the data set has no dataset.json."""
+        shutil.rmtree(self.staging, ignore_errors=True)
+        path = self.folder / DESCRIPTION
+        if path.exists():
+            document = read_description(path).document
+            self.state.store("description", document)
+            is_same = all(document.get(key) == value for key, value in self._declarations().items())
+            if not is_same or not all(map(self.fits, self.state.records())):
+                path.unlink()
+        self.state.store("values", self._all_values)
+        self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True))
+
+    def publish(self, record: Record) -> None:
+        """Move a case's files from the staging folder into the data set."""
+        if earlier := self.state.get(record.name):
+            self.remove(earlier)
+        self.state.put(record)
+        for file in record.files:
+            (self.folder / file).parent.mkdir(parents=True, exist_ok=True)
+            (self.staging / record.name / file).replace(self.folder / file)
+        shutil.rmtree(self.staging / record.name)
+
+    def remove(self, record: Record) -> None:
+        for file in reversed(record.files):
+            (self.folder / file).unlink(missing_ok=True)
+        with suppress(OSError):
+            (self.folder / "labelsTr" / record.name).rmdir()
+        self.state.forget(record.name)
+
+    def finish(self, report: Report) -> None:
+        """Write dataset.json, keeping the fields that somebody has added, and count the cases."""
+        shutil.rmtree(self.staging, ignore_errors=True)
+        patients = set()
+        for record in self.state.records():
+            patients.add(record.name.partition("_")[0])
+            report.labelled += bool(record.labels)
+            report.unlabelled += not record.labels
+        report.patients = len(patients)
+        report.labels = self.values
+        document = self.state.setting("description") | self._declarations()
+        document |= {"numTraining": report.labelled, "file_ending": ENDING, "patientPattern": "^(p[0-9a-f]+)_"}
+        if patients:
+            write_file(self.folder / DESCRIPTION, json.dumps(document, indent=2) + "\n")
+        self.state.write_mapping()
+
+    def _declarations(self) -> dict[str, Any]:
+        return {
+            "channel_names": {str(number): name for number, name in enumerate(self.rules.channels)},
+            "labels": {"background": 0, **self.values},
+            "undrawn": list(self.rules.undrawn),
+        }
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value).encode()).hexdigest()

@@ -1,0 +1,74 @@
+"""Go through an export's cases, and report what their headers show to be wrong or worth a look."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.headers import SeriesInfo
+from fedward_imaging.importing.cases import Case, Parts, label_parts, plan_study, series_place
+from fedward_imaging.importing.catalogue import Catalogue
+from fedward_imaging.importing.output import patient_of
+from fedward_imaging.importing.report import Progress, Report
+from fedward_imaging.importing.rules import Rules, SeriesRule, plain
+
+UNLABELLED = "labels are not imported"
+_ANY_MR = SeriesRule(modality=("MR",))
+
+
+def reviewed_cases(
+    catalogue: Catalogue, rules: Rules, report: Report, progress: Progress
+) -> Iterator[tuple[Case, Parts]]:
+    """Yield each case with its labels, which are empty if they cannot be used."""
+    total = len(catalogue)
+    people: dict[tuple[str, ...], tuple[str, str]] = {}
+    sequences = set()
+    for study in catalogue:
+        for case in plan_study(study, rules, report):
+            place = series_place(case.first.series)
+            parts = _usable_parts(case, rules, report)
+            notes = [*_notes(case, parts), *_patient_notes(case.first.series.info, rules, people)]
+            for note in notes:
+                report.notes.add(place, note)
+            for name, stack in case.scan.items():
+                if parts and rules.channels[name] == _ANY_MR:
+                    sequences.add(plain(stack.series.info.description))
+            yield case, parts
+        progress("studies", total)
+    if len(sequences) > 1:
+        for sequence in sorted(sequences):
+            report.notes.add(sequence, "MR series of different descriptions share a channel; narrow its rule")
+
+
+def _usable_parts(case: Case, rules: Rules, report: Report) -> Parts:
+    try:
+        unmapped = [name for name in sorted(case.structures) if not rules.label_of(name) and not rules.omits(name)]
+        report.unmapped.update(unmapped)
+        parts = label_parts(case, rules)
+        if unmapped and not parts and rules.labels != {}:
+            raise DicomError("no structure is a label; in the rules, list their names under labels or omit")
+    except DicomError as error:
+        report.problems.add(series_place(case.first.series), f"{UNLABELLED}: {error}")
+        return {}
+    return parts
+
+
+def _notes(case: Case, parts: Parts) -> Iterator[str]:
+    for stack in case.scan.values():
+        yield from stack.notes
+        if stack.series.info.burned_in:
+            yield "the header reports burnt-in text, which is not removed; look at the images"
+    for layer, _ in (version for versions in parts.values() for version in versions):
+        if layer.drawing.is_automatic:
+            yield "labels were made by a program"
+        if not layer.is_direct:
+            yield "a drawing is placed by its frame of reference; look at it with `fedward data check --html`"
+
+
+def _patient_notes(info: SeriesInfo, rules: Rules, people: dict[tuple[str, ...], tuple[str, str]]) -> Iterator[str]:
+    patient = patient_of(info, rules)
+    person = (plain(info.patient_name), info.birth_date)
+    if patient[0] == "study" and rules.patient != "study":
+        yield "a patient has neither ID nor name, so each study counts as a patient"
+    if people.setdefault(patient, person) != person and patient[0] == "id":
+        yield "one patient ID has several names or birth dates; if it is a placeholder, set the rule patient"

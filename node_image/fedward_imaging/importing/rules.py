@@ -1,0 +1,166 @@
+"""The rules that map series to channels and structures to labels."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+from typing import Annotated, Any, Literal, Self
+
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, field_validator, model_validator
+from pydantic.alias_generators import to_camel
+
+from fedward_imaging.datasets.cases import IGNORE
+from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.headers import SeriesInfo
+from fedward_imaging.dicom.stacks import SELECTORS
+from fedward_protocol.labels import label_name
+
+_NAME = re.compile(r"[^\W\d_]([\w +-]*[\w+])?")
+_MODALITIES = {"PT": "PET", "MRI": "MR", "CR": "XRAY", "DX": "XRAY"}
+
+
+def modality_name(modality: str) -> str:
+    """Return one spelling for a modality; it is also the name of its channel."""
+    modality = modality.strip().upper()
+    return _MODALITIES.get(modality, modality)
+
+
+def plain(text: str) -> str:
+    """Return free text as it is compared: without case, and with a space for hyphens and underscores."""
+    return re.sub(r"[-_\s]+", " ", unicodedata.normalize("NFKC", text)).strip().casefold()
+
+
+def literal(text: str) -> str:
+    """Return the pattern that matches only this text."""
+    return text.replace("*", "[*]")
+
+
+def matches(patterns: Iterable[str], text: str) -> bool:
+    """Return whether a text fits any pattern, in which * stands for anything and [*] for a star."""
+    escaped = (re.sub(r"\[(?!\*\])|\?", r"[\g<0>]", plain(pattern)) for pattern in patterns)
+    return any(fnmatchcase(plain(text), pattern) for pattern in escaped)
+
+
+def _as_texts(given: Any) -> list[str]:
+    items = given if isinstance(given, list | tuple) else [given]
+    if not all(type(item) in (str, int) for item in items):
+        raise ValueError("give a text or a list of texts, in quotes if they look like something else")
+    return [str(item) for item in items]
+
+
+Texts = Annotated[tuple[str, ...], BeforeValidator(_as_texts)]
+
+
+class _Model(BaseModel):
+    model_config = ConfigDict(alias_generator=to_camel, populate_by_name=True, extra="forbid", frozen=True)
+
+
+class SeriesFilter(_Model):
+    """Conditions on a series, all of which must hold. `exclude` applies to its description."""
+
+    modality: Texts = ()
+    description: Texts = ()
+    exclude: Texts = ()
+    protocol: Texts = ()
+    body_part: Texts = ()
+    view: Texts = ()
+    series_number: Texts = ()
+    image_type: Texts = ()
+    contrast: bool | None = None
+
+    def accepts(self, info: SeriesInfo) -> bool:
+        conditions = (
+            (tuple(map(modality_name, self.modality)), modality_name(info.modality)),
+            (self.description, info.description),
+            (self.protocol, info.protocol),
+            (self.body_part, info.body_part),
+            (self.view, info.view),
+            (self.series_number, info.series_number),
+        )
+        return (
+            all(matches(patterns, text) for patterns, text in conditions if patterns)
+            and not matches(self.exclude, info.description)
+            and set(map(plain, self.image_type)) <= set(map(plain, info.image_type))
+            and self.contrast in (None, bool(info.contrast_agent))
+        )
+
+
+class SeriesRule(SeriesFilter):
+    """The series of a channel, which of its volumes to take, and whether PET becomes SUV."""
+
+    select: dict[str, int | float | str] = Field(default_factory=dict)
+    suv: bool = True
+
+    @field_validator("select")
+    @classmethod
+    def _check_keys(cls, select: dict[str, Any]) -> dict[str, Any]:
+        if unknown := select.keys() - set(SELECTORS):
+            raise ValueError(f"cannot select by {min(unknown)}; use {', '.join(SELECTORS)}")
+        return select
+
+
+class Rules(_Model):
+    """A rules file, as docs/dicom.md describes it. Channels and labels that it omits are derived from the export."""
+
+    channels: dict[str, SeriesRule] = Field(default_factory=dict)
+    labels: dict[str, Texts] | None = None
+    optional: Texts = ()
+    undrawn: Texts = ()
+    omit: Texts = ()
+    drawings: SeriesFilter = SeriesFilter()
+    drawn_on: Literal["series", "frameOfReference"] = "series"
+    repeated: Literal["skip", "union"] = "skip"
+    overlap: Literal["keep", "paint"] = "keep"
+    patient: Literal["id", "name", "study"] = "id"
+
+    @property
+    def label_names(self) -> list[str]:
+        """The labels of the data set."""
+        return [*(self.labels or ()), *self.undrawn]
+
+    def is_optional(self, label: str) -> bool:
+        """Return whether a case without this label does not show it."""
+        return label_name(label) in (IGNORE, *map(label_name, self.optional))
+
+    def omits(self, structure: str) -> bool:
+        """Return whether a structure is left out on purpose, unless a label lists its very name."""
+        return matches(self.omit, structure)
+
+    def label_of(self, structure: str) -> str | None:
+        """Return a structure's label. A name takes precedence over a pattern.
+
+        Raises:
+            DicomError: it fits several labels.
+        """
+        labels = (self.labels or {}).items()
+        spelling = plain(literal(structure))
+        found = [label for label, names in labels if spelling in map(plain, names)]
+        if not found and not self.omits(structure):
+            found = [label for label, names in labels if matches(names, structure)]
+        if len(found) > 1:
+            raise DicomError(f'"{structure}" fits the labels {" and ".join(found)}; list it under only one of them')
+        return found[0] if found else None
+
+    @model_validator(mode="after")
+    def _check_names(self) -> Self:
+        for name in (*self.channels, *self.label_names):
+            most = 32 if name in self.channels else 64
+            if not _NAME.fullmatch(name) or len(name) > most:
+                raise ValueError(f"rename {name!r}: start with a letter, and use up to {most} letters, digits, _ and -")
+        if len(set(map(plain_channel, self.channels))) < len(self.channels):
+            raise ValueError("two channels have the same name in different spellings; rename one")
+        spellings = set(map(label_name, self.label_names))
+        if len(spellings) < len(self.label_names):
+            raise ValueError("a label appears twice under labels and undrawn, perhaps in another spelling; keep one")
+        if "background" in spellings:
+            raise ValueError("the background is no label; remove it")
+        if empty := [label for label, names in (self.labels or {}).items() if not names]:
+            raise ValueError(f"the label {empty[0]} has no structure names; add some, or move it to undrawn")
+        if unknown := [name for name in self.optional if label_name(name) not in spellings]:
+            raise ValueError(f"optional names {unknown[0]!r}, which is not under labels; correct it")
+        if self.undrawn and self.labels is None:
+            raise ValueError("undrawn needs labels; list those that are drawn")
+        return self

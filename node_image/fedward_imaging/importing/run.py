@@ -1,0 +1,193 @@
+"""Import an export into a data set, or show what that would do."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from dataclasses import replace
+from itertools import count
+from pathlib import Path
+
+from fedward_imaging.dicom.files import Source
+from fedward_imaging.importing.cases import Case, Parts, series_place
+from fedward_imaging.importing.catalogue import Catalogue
+from fedward_imaging.importing.conversion import Outcome, Task, convert
+from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
+from fedward_imaging.importing.output import Output, patient_of
+from fedward_imaging.importing.report import CannotImportError, Progress, Report
+from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
+from fedward_imaging.importing.rules import Rules
+from fedward_imaging.importing.state import Record, State, open_state
+from fedward_imaging.importing.workers import CRASHED, Workers
+
+
+def import_dicom(
+    sources: Iterable[Source],
+    out: Path,
+    rules: Rules | None,
+    state_root: Path,
+    worker_count: int,
+    report: Report,
+    progress: Progress,
+) -> None:
+    """Add what is new or changed in an export to a data set. Without rules, those of its last import apply.
+
+    Raises:
+        CannotImportError: before any case is changed.
+    """
+    with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
+        catalogue.read(sources, workers, report, progress)
+        if not catalogue:
+            raise _no_scans(report)
+        with open_state(state_root, out) as state:
+            output = Output(out, state, _complete(rules, catalogue, state, report))
+            output.forget_deleted()
+            outdated = _outdated(output, catalogue)
+            output.begin()
+            cases = reviewed_cases(catalogue, output.rules, report, progress)
+            for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
+                _store(task, outcome or Outcome(failure=CRASHED), output, report)
+            for record in state.records():
+                if record.name in outdated and record.rules != output.rules_digest:
+                    output.remove(record)
+                    report.changes["removed"] += 1
+            output.finish(report)
+            report.channels = tuple(output.rules.channels)
+            report.state = state.folder
+            state.write_table("findings.csv", ["kind", "message", "place"], report.rows())
+
+
+def preview(
+    sources: Iterable[Source], rules: Rules | None, worker_count: int, report: Report, progress: Progress
+) -> tuple[Inventory, Rules]:
+    """Report what the headers show of an import into a new data set; return the inventory and the complete rules."""
+    with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
+        catalogue.read(sources, workers, report, progress)
+        inventory = take_inventory(catalogue, with_volumes=True)
+        if not inventory.kinds:
+            raise _no_scans(report)
+        rules = rules or Rules()
+        if not rules.channels:
+            rules = with_channel(rules, inventory.leading_modalities()[0])
+        if rules.labels is None:
+            numbers = count(1)
+            rules = with_labels(rules, catalogue, lambda _: f"rename_me_{next(numbers)}")
+        patients = set()
+        for case, parts in reviewed_cases(catalogue, rules, report, progress):
+            patients.add(patient_of(case.first.series.info, rules))
+            report.labelled += bool(parts)
+            report.unlabelled += not parts
+        report.patients = len(patients)
+    return inventory, rules
+
+
+def _no_scans(report: Report) -> CannotImportError:
+    return CannotImportError(f"no DICOM scan found among {report.files} files; check the source")
+
+
+def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: Report) -> Rules:
+    """Fill in channels and labels from the last import, else from the export."""
+    has_cases = any(state.records())
+    earlier = Rules.model_validate(state.setting("rules") if has_cases else {})
+    rules = given or earlier
+    if has_cases and rules.patient != earlier.patient:
+        raise CannotImportError(f"the data set has patient: {earlier.patient}; keep that, or import into a new folder")
+    labels = earlier.labels if rules.labels is None else rules.labels
+    rules = rules.model_copy(update={"channels": rules.channels or earlier.channels, "labels": labels})
+    if not rules.channels:
+        modalities = take_inventory(catalogue).leading_modalities()
+        if not modalities:
+            raise _no_scans(report)
+        if len(modalities) > 1:
+            kinds = " and ".join(modalities)
+            raise CannotImportError(f"the source has {kinds} alike; choose with --rules, which --dry-run drafts")
+        rules = with_channel(rules, modalities[0])
+
+    def neutral_name(structure: str) -> str:
+        # Sites' labels are matched by name, so a running number would join different organs.
+        name = f"structure_{state.pseudonym('structure', structure)[:8]}"
+        report.notes.add(f"{name} is {structure}", "a structure's name may identify somebody; name it in --rules")
+        return name
+
+    return with_labels(rules, catalogue, neutral_name) if rules.labels is None else rules
+
+
+def _outdated(output: Output, catalogue: Catalogue) -> set[str]:
+    """Return the cases of other rules that this source can replace.
+
+    Raises:
+        CannotImportError: others would stay, in which a new label would count as background.
+    """
+    if all(record.rules == output.rules_digest for record in output.state.records()):
+        return set()
+    present = set()
+    drawn = set()
+    for study in catalogue:
+        keys = {series.key for series in study.series}
+        present |= keys
+        drawn |= keys if study.drawings else set()
+    outdated = set()
+    stranded = 0
+    for record in output.state.records():
+        first_series = next(iter(record.inputs))
+        if first_series in (drawn if record.labels else present):
+            outdated.add(record.name)
+        else:
+            stranded += not output.fits(record)
+    if stranded:
+        raise CannotImportError(
+            f"the rules change the channels or labels, but {stranded} cases of {output.folder} are not in this "
+            "source; give a source with all their images and drawings, or import into a new folder"
+        )
+    return outdated
+
+
+def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], report: Report) -> Iterator[Task]:
+    """Yield the cases that the data set does not yet hold in this form."""
+    seen = set()
+    for case, parts in cases:
+        record = output.record_of(case, parts)
+        place = series_place(case.first.series)
+        if record.name in seen:
+            report.problems.add(place, "a series occurs under two patient IDs, and only one is read; remove the other")
+            continue
+        seen.add(record.name)
+        earlier = output.state.get(record.name)
+        if earlier and output.fits(earlier) and output.is_whole(earlier):
+            is_same = earlier.fingerprint == record.fingerprint
+            # Under other rules, a drawing may be left out on purpose.
+            is_replaced = earlier.rules != record.rules and record.name in outdated
+            is_part = not is_same and not is_replaced and _is_part(record, earlier)
+            if is_part:
+                report.notes.add(place, f"the source has only a part of {record.name}; to replace it, delete its files")
+            if is_same or is_part:
+                if earlier.rules != record.rules:
+                    output.state.put(replace(earlier, rules=record.rules))
+                report.changes["unchanged"] += 1
+                continue
+        yield Task(record.name, case, parts, output.rules, output.values, output.staging / record.name)
+
+
+def _is_part(record: Record, earlier: Record) -> bool:
+    """Return whether a later export repeats a case without some of its slices or drawings."""
+    if any(files < earlier.inputs.get(key, 0) for key, files in record.inputs.items()):
+        return True
+    if not earlier.labels or earlier.inputs.keys() <= record.inputs.keys():
+        return False
+    has_nothing_new = record.inputs.keys() <= earlier.inputs.keys()
+    return has_nothing_new or not set(earlier.drawn) <= set(record.drawn)
+
+
+def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None:
+    place = series_place(task.case.first.series)
+    if outcome.failure:
+        report.problems.add(place, outcome.failure)
+        return
+    record = replace(output.record_of(task.case, task.parts), files=outcome.files)
+    if outcome.label_failure:
+        report.problems.add(place, f"{UNLABELLED}: {outcome.label_failure}")
+        record = replace(record, labels=[], fingerprint="")
+    for note in outcome.notes:
+        report.notes.add(place, note)
+    report.changes["updated" if output.state.get(record.name) else "added"] += 1
+    output.publish(record)

@@ -1,0 +1,169 @@
+"""What is kept outside the data set: the key of the pseudonyms, and which series became which case."""
+
+from __future__ import annotations
+
+import csv
+import fcntl
+import hmac
+import io
+import json
+import os
+import re
+import secrets
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import asdict, dataclass
+from itertools import permutations
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.importing.report import CannotImportError
+from fedward_protocol.files import replacing, write_file
+
+MARKER = ".fedward-import"
+"""In the data set: a random name for its folder in the state, and that name's pseudonym to recognise the key by."""
+COLUMNS = ("patient_id", "patient_name", "study_date", "study_uid", "series_uids", "source")
+_TABLES = """
+CREATE TABLE IF NOT EXISTS cases (name PRIMARY KEY, record);
+CREATE TABLE IF NOT EXISTS settings (name PRIMARY KEY, value);
+"""
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """An imported case.
+
+    Attributes:
+        origin: the values of `COLUMNS`.
+        inputs: the number of files of each series and drawing.
+        fingerprint: of everything that decides its voxels; empty if it is to be converted again.
+        rules: the digest of the rules.
+        channels, labels: what its files mean; no labels if it is unlabelled.
+        drawn: the labels that its drawings have.
+        files: relative to the data set.
+    """
+
+    name: str
+    origin: list[str]
+    inputs: dict[str, int]
+    fingerprint: str
+    rules: str
+    channels: list[str]
+    labels: list[str]
+    drawn: list[str]
+    files: list[str]
+
+
+class State:
+    """One data set's records."""
+
+    def __init__(self, folder: Path, key: bytes, database: sqlite3.Connection) -> None:
+        self.folder = folder
+        self._key = key
+        self._database = database
+
+    def pseudonym(self, *identifiers: str) -> str:
+        """Return 64 hexadecimal digits, which nobody can compute or check without the key."""
+        return _pseudonym(self._key, *identifiers)
+
+    def get(self, name: str) -> Record | None:
+        row = self._database.execute("SELECT record FROM cases WHERE name = ?", [name]).fetchone()
+        return Record(**json.loads(row[0])) if row else None
+
+    def put(self, record: Record) -> None:
+        self._database.execute("REPLACE INTO cases VALUES (?, ?)", [record.name, json.dumps(asdict(record))])
+
+    def forget(self, name: str) -> None:
+        self._database.execute("DELETE FROM cases WHERE name = ?", [name])
+
+    def records(self) -> Iterator[Record]:
+        names = self._database.execute("SELECT name FROM cases ORDER BY name").fetchall()
+        return filter(None, (self.get(name) for (name,) in names))
+
+    def setting(self, name: str) -> dict[str, Any]:
+        row = self._database.execute("SELECT value FROM settings WHERE name = ?", [name]).fetchone()
+        return dict(json.loads(row[0])) if row else {}
+
+    def store(self, name: str, value: dict[str, Any]) -> None:
+        self._database.execute("REPLACE INTO settings VALUES (?, ?)", [name, json.dumps(value)])
+
+    def write_mapping(self) -> None:
+        """Write which patient and series each case is."""
+        rows = ([record.name, *record.origin] for record in self.records())
+        self.write_table("mapping.csv", ["case", *COLUMNS], rows)
+
+    def write_table(self, name: str, header: list[str], rows: Iterator[list[str]]) -> None:
+        with replacing(self.folder / name, 0o600) as file:
+            text = io.TextIOWrapper(file, "utf-8", "backslashreplace", newline="")
+            writer = csv.writer(text)
+            writer.writerow(header)
+            # A spreadsheet would run a header's text as a formula.
+            writer.writerows([re.sub(r"^(?=[-=+@\t\r])", "'", cell) for cell in row] for row in rows)
+            text.detach()
+
+
+def default_state() -> Path:
+    """Return a folder of the user's. One beside the data set could lie on the volume that trainers mount."""
+    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
+
+
+def check_places(source: Path | None, out: Path | None, state: Path) -> None:
+    """Check that the source stays unchanged, and that nothing with identifiers lies in the data set."""
+    places = {"the source": source, "the data set": out, "the state (--state)": state}
+    given = [(name, path) for name, path in places.items() if path is not None]
+    for (inner_name, inner), (outer_name, outer) in permutations(given, 2):
+        if inner.resolve().is_relative_to(outer.resolve()):
+            raise CannotImportError(f"{inner_name}, {inner}, lies in {outer_name}, {outer}; give separate folders")
+    if out is None or not out.exists() or (out / MARKER).exists():
+        return
+    if not out.is_dir() or any(path.name != "lost+found" and path.name[0] != "." for path in out.iterdir()):
+        raise CannotImportError(f"{out} is neither empty nor the result of an import; give a new folder")
+
+
+@contextmanager
+def open_state(root: Path, out: Path) -> Iterator[State]:
+    """Open or create the state of a data set, and keep other imports out of it."""
+    root.mkdir(0o700, parents=True, exist_ok=True)
+    with (root / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (out / MARKER).exists():
+            _create(root, out)
+    name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
+    key = _read_key(root)
+    if proof != _pseudonym(key, name) or not (root / name / "records.db").exists():
+        raise CannotImportError(
+            f"{out} was imported with another state than {root}, and its patients would get second pseudonyms; "
+            "give that folder as --state, or import everything into a new folder"
+        )
+    folder = root / name
+    with (folder / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise CannotImportError(f"another import is writing to {out}; wait until it has ended") from None
+        with closing(sqlite3.connect(folder / "records.db", isolation_level=None)) as database:
+            database.executescript(_TABLES)
+            yield State(folder, key, database)
+
+
+def _create(root: Path, out: Path) -> None:
+    if not (root / "key").exists():
+        with replacing(root / "key", 0o600) as file:
+            file.write(secrets.token_hex(32).encode())
+    key = _read_key(root)
+    if not key:
+        raise CannotImportError(f"{root / 'key'} is damaged; restore its 64 hexadecimal digits, or use a new --state")
+    name = secrets.token_hex(6)
+    (root / name).mkdir(0o700)
+    (root / name / "records.db").touch(0o600)
+    write_file(out / MARKER, f"{name} {_pseudonym(key, name)}\n")
+
+
+def _read_key(root: Path) -> bytes:
+    digits = (root / "key").read_bytes().strip() if (root / "key").exists() else b""
+    return bytes.fromhex(digits.decode()) if re.fullmatch(b"[0-9a-fA-F]{64}", digits) else b""
+
+
+def _pseudonym(key: bytes, *identifiers: str) -> str:
+    return hmac.new(key, json.dumps(identifiers).encode(), "sha256").hexdigest()
