@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Sequence
 from datetime import datetime
 
 from rich.console import Console, Group
@@ -22,6 +23,8 @@ _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Compl
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
 _STAGES = {"fetch": "Fetching", "evaluate": "Evaluating", "submit": "Submitting", "wait": "Waiting"}
 """What a site does that takes part in a round, unless it trains."""
+_OTHER_LINES = 6
+"""Beside the rows of the sites: bar and tally, which may both wrap, the heading and the cursor."""
 
 
 class View:
@@ -78,12 +81,15 @@ class LiveTable(View):
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
         table = Table("site", "state", progress.metric.removesuffix(OF_SITES), "", box=None, padding=(0, 2, 0, 0))
-        for site in progress.sites:
+        shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES)
+        for site in shown:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
             state = _STAGES.get(site.stage, site.state) + fraction
             value = f"{site.value:.3f}" if site.value is not None else ""
-            table.add_row(site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site)))
-        self._live.update(Group(self._rounds, table))
+            table.add_row(
+                site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site), no_wrap=bool(others))
+            )
+        self._live.update(Group(self._rounds, table, *([_tally(others)] if others else [])))
         self._live.start()
 
     def say(self, text: str) -> None:
@@ -91,6 +97,20 @@ class LiveTable(View):
 
     def close(self) -> None:
         self._live.stop()
+
+
+def _fit(sites: Sequence[SiteProgress], rows: int) -> tuple[Sequence[SiteProgress], Sequence[SiteProgress]]:
+    """Return the sites that get a row, and the others. Where rows are short, problems come first, then the awaited."""
+    rows = max(rows, 1)
+    if len(sites) <= rows:
+        return sites, ()
+    ordered = sorted(sites, key=lambda site: (site.state in _HEALTHY, site.state != "Absent", site.state != "Training"))
+    return ordered[:rows], ordered[rows:]
+
+
+def _tally(sites: Sequence[SiteProgress]) -> Text:
+    counts = Counter(site.state for site in sites)
+    return Text(f"{len(sites)} more: " + ", ".join(f"{count} {state}" for state, count in counts.items()))
 
 
 def _summary(progress: Progress, seconds_left: float | None) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -20,6 +20,8 @@ T = TypeVar("T")
 SCHEMA_VERSION = 1
 LOCK_WAIT_S = 20.0
 """How long a new process waits for the previous one to close the journal."""
+_ALL = -1
+_PAGE = 32
 
 
 class JournalError(Exception):
@@ -38,13 +40,13 @@ class Journal:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="journal")
         self._connection = sqlite3.connect(path, LOCK_WAIT_S, isolation_level=None, check_same_thread=False)
 
-    async def open(self) -> list[events.AnyEvent]:
-        """Open or create the journal and return all events.
+    async def open(self, most: int = _ALL) -> list[events.AnyEvent]:
+        """Open or create the journal and return all events, or the first `most`.
 
         Raises:
             JournalError: it cannot be used.
         """
-        return await self._run(self._open)
+        return await self._run(self._open, most)
 
     async def append(self, *happened: events.AnyEvent) -> None:
         """Write events in one transaction; they are durable afterwards.
@@ -58,6 +60,19 @@ class Journal:
         """Return the number of the last event, and the events after the `after`-th."""
         return await self._run(self._read, after)
 
+    async def pages(self, after: int = 0) -> AsyncIterator[tuple[int, list[events.AnyEvent]]]:
+        """Yield what `read` returns in parts: the history of many sites and rounds does not fit in memory.
+
+        Raises:
+            JournalError: an event cannot be read.
+        """
+        while True:
+            with _explained(self._path):
+                after, page = await self._run(self._read, after, _PAGE)
+            yield after, page
+            if len(page) < _PAGE:
+                return
+
     async def __aenter__(self) -> Self:
         return self
 
@@ -68,7 +83,7 @@ class Journal:
     async def _run(self, function: Callable[..., T], *arguments: Any) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, function, *arguments)
 
-    def _open(self) -> list[events.AnyEvent]:
+    def _open(self, most: int) -> list[events.AnyEvent]:
         connection = self._connection
         with _explained(self._path):
             # The exclusive lock comes first: SQLite then needs no shared memory for the log.
@@ -82,7 +97,7 @@ class Journal:
                     "CREATE TABLE IF NOT EXISTS events (number INTEGER PRIMARY KEY, event TEXT NOT NULL)"
                 )
                 connection.execute(f"PRAGMA user_version={SCHEMA_VERSION}")
-            return self._read(0)[1]
+            return self._read(0, most)[1]
 
     def _append(self, *happened: events.AnyEvent) -> None:
         rows = [(events.to_json(event),) for event in happened]
@@ -95,9 +110,9 @@ class Journal:
                 raise
             raise RefusedError(Reason.STORAGE_FULL, f"the journal: {error}") from error
 
-    def _read(self, after: int) -> tuple[int, list[events.AnyEvent]]:
-        rows = self._connection.execute("SELECT number, event FROM events WHERE number > ? ORDER BY number", (after,))
-        found = list(rows)
+    def _read(self, after: int, most: int = _ALL) -> tuple[int, list[events.AnyEvent]]:
+        query = "SELECT number, event FROM events WHERE number > ? ORDER BY number LIMIT ?"
+        found = list(self._connection.execute(query, (after, most)))
         return (found[-1][0] if found else after), [events.from_json(text) for _, text in found]
 
 

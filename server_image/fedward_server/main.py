@@ -26,7 +26,7 @@ from fedward_server.lingering import wait_for_sites
 from fedward_server.metrics import Metrics
 from fedward_server.models import Models
 from fedward_server.service import Aggregator
-from fedward_server.state import JobState, Phase, replay
+from fedward_server.state import JobState, Phase, apply, begin
 from fedward_server.uploads import Uploads
 
 COMPLETED, UNREADY, FAILED, STOPPED = 0, 1, 3, 143
@@ -72,10 +72,8 @@ async def _serve(chosen: argparse.Namespace) -> int:
     logs.bind(job=job_name, attempt=chosen.attempt)
     chosen.state.mkdir(parents=True, exist_ok=True)
     async with Journal(chosen.state / "journal.db") as journal:
-        history = await journal.open()
-        _check_plan(plan, history)
         metrics = Metrics(plan)
-        state = replay(plan, history, metrics.take)
+        state = await _replay(plan, journal, metrics)
         clock = Clock(state.last_event_at)
         job = Job(state, journal, Models(chosen.state / "models"), Uploads(chosen.state / "spool"), clock, metrics)
         await job.record(lambda now_state, now: _attempt(now_state, chosen.attempt, plan, now))
@@ -122,6 +120,17 @@ async def _wait_until(is_done: Callable[[], bool], job: Job, ends_at: float) -> 
         while not is_done() and job.clock.now() < ends_at:
             changed.clear()
             await wait_for_change(job.clock, changed, ends_at)
+
+
+async def _replay(plan: Plan, journal: Journal, metrics: Metrics) -> JobState:
+    await journal.open(most=0)
+    state = begin(plan)
+    async for _, page in journal.pages():
+        _check_plan(plan, page)
+        for event in page:
+            metrics.take(state, event)
+            state = apply(state, event)
+    return state
 
 
 def _check_plan(plan: Plan, history: list[events.AnyEvent]) -> None:

@@ -9,6 +9,7 @@ from typing import cast
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -287,13 +288,14 @@ def site_state(state: JobState, connections: Connections, name: str) -> str:
 
 def _site_status(state: JobState, connections: Connections, name: str) -> pb.SiteStatus:
     site, connection = state.sites[name], connections.of(name)
+    shown = most_important(site.metrics, state.plan.evaluation.metric, IN_A_STATUS // len(state.sites))
     status = pb.SiteStatus(
         name=name,
         state=site_state(state, connections, name),
         round=connection.progress.round if connection.progress is not None else state.round,
         reason=site.reason_gone or "",
         last_seen=connection.seen_at,
-        metrics=metrics_map(site.metrics),
+        metrics=metrics_map({metric: site.metrics[metric] for metric in shown}),
         bytes_up=connection.bytes_up,
         bytes_down=connection.bytes_down,
         refusals=connection.refusals,

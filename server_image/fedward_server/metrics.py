@@ -20,6 +20,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
+from fedward_protocol.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
 from fedward_server.messages import site_state
@@ -165,8 +166,10 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
         yield "site_skipped_cases", (name,), site.cases.skipped
     if site.metrics:
         yield "site_metric_round", (name,), site.evaluated_round
-    for metric, mean in site.metrics.items():
-        if mean.count and metric in state.metric_names:
+    exported = state.metric_names & site.metrics.keys()
+    for metric in most_important(exported, state.plan.evaluation.metric, IN_A_SCRAPE // len(state.sites)):
+        mean = site.metrics[metric]
+        if mean.count:
             yield "site_metric", (name, metric), mean.sum / mean.count
     part = site.part
     latest = state.latest.round if state.latest is not None else 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
+from itertools import chain
 
 from fedward_protocol.pki import Identity
 from fedward_protocol.reasons import Reason, RefusedError
@@ -24,6 +25,9 @@ from fedward_server.state import JobState
 
 PROGRESS_S = 0.5
 """How often observers see a site's progress within a stage."""
+_FEW_SITES = 8
+_PAUSE_FOR_EACH_SITE_S = 0.004
+"""A status lists all sites. With more than a few, one for each event would take most of a round."""
 
 
 class Supervision:
@@ -49,16 +53,19 @@ class Supervision:
             with job.changes.subscribe() as changed:
                 while True:
                     changed.clear()
-                    read, recorded = await job.journal.read(read)
-                    for event in recorded:
-                        for entry in history.add(event):
+                    state = job.state  # before the history, so that the job's end is sent after all of it
+                    async for last, page in job.journal.pages(read):
+                        read = last
+                        for entry in chain.from_iterable(map(history.add, page)):
                             if round_of(entry) >= request.from_round:
                                 yield entry
-                    status = job_status(job.state, job.connections, 0.0)
+                    status = job_status(state, job.connections, 0.0)
                     if (content := status.SerializeToString(deterministic=True)) != sent:
                         sent = content
                         status.updated_at = job.clock.now()
                         yield pb.Observation(status=status)
+                    if len(state.sites) > _FEW_SITES:
+                        await asyncio.sleep(_PAUSE_FOR_EACH_SITE_S * len(state.sites))
                     await wait_for_change(job.clock, changed, job.clock.now() + PROGRESS_S)
         finally:
             if peer == hub_identity(job) and job.state.is_over:

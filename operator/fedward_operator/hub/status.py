@@ -26,6 +26,7 @@ from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.reasons import Reason, describe
+from fedward_protocol.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.wire import federation_pb2 as pb
 
 _UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
@@ -118,8 +119,7 @@ def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dic
     score = evaluation_of(spec).metric
     # Finite sums can add up to infinity, which a status cannot hold.
     names = [name for name, mean in means.items() if math.isfinite(mean)]
-    names.sort(key=lambda name: (name != score, "_" in name, name))
-    return {name: round(means[name], 6) for name in names[:most]}
+    return {name: round(means[name], 6) for name in most_important(names, score, most)}
 
 
 def _model(progress: pb.JobStatus | None) -> Status | None:
@@ -164,13 +164,14 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
     state, reason, message = _site_state(seen, stage, name, before, progress)
     measured = progress.metrics.items() if progress else ()
     means = {metric: mean.sum / mean.count for metric, mean in measured if mean.count}
+    most_metrics = min(MOST_METRICS, IN_A_STATUS // len(seen.sites or (name,)))
     site: Status = {
         "name": name,
         "state": state,
         "message": message,
         "round": progress.round if progress else before.get("round", 0),
         "samples": (progress.training_cases if progress else 0) or before.get("samples"),
-        "metrics": (_shown(means, seen.spec, MOST_METRICS) if progress else before.get("metrics")) or None,
+        "metrics": (_shown(means, seen.spec, most_metrics) if progress else before.get("metrics")) or None,
         "reason": reason or None,
     }
     return {key: value for key, value in site.items() if value is not None}

@@ -1,0 +1,16 @@
+"""Choose the metrics that live views show; the journal and the report keep all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+IN_A_STATUS = 4096
+"""Of all sites together. With the longest names, they take less than half of what etcd allows for an object."""
+IN_A_SCRAPE = 16_384
+"""Of all sites together. Above the chart's sampleLimit of 30,000, Prometheus would discard the whole scrape."""
+
+
+def most_important(names: Iterable[str], score: str, most: int) -> list[str]:
+    """Return at most `most` names: the job's `score` or else dice first, and overall metrics before a region's."""
+    first = score or "dice"
+    return sorted(names, key=lambda name: (name != first, "_" in name, name))[:most]
