@@ -316,6 +316,7 @@ class History:
         self._opened_at = 0.0
         self._arrivals: dict[str, events.UpdateArrived] = {}
         self._closed: events.RoundClosed | None = None
+        self._digest = b""
 
     def add(self, event: events.AnyEvent) -> Iterator[pb.Observation]:
         """Add the next event, and yield the observations that it completes."""
@@ -332,6 +333,9 @@ class History:
             case events.ModelMade() if self._closed is not None:
                 yield from self._round(self._closed, event)
                 self._opened_at, self._arrivals, self._closed = event.at, {}, None
+                self._digest = event.model.digest
+            case events.ModelMade():
+                self._digest = event.model.digest
             case events.SiteEvaluated():
                 yield _evaluation(event)
             case events.SiteTested():
@@ -354,6 +358,7 @@ class History:
                 wait_seconds=max(times) - min(times),
                 aggregate_seconds=made.seconds,
                 model=model_ref(made.model),
+                is_unchanged=made.model.digest == self._digest,
             )
         )
 

@@ -39,6 +39,7 @@ from fedward_cli.results import (
     read_result,
     write_record,
 )
+from fedward_cli.runs import unchanged
 from fedward_cli.runs.folder import Attempt, Folder, begin, locked
 from fedward_cli.runs.label_values import write_label_values
 from fedward_cli.runs.observe import History, observe
@@ -234,6 +235,7 @@ class _Run:
             if self.folder.refusal("initialise") and not self.folder.initial.exists():
                 self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
+        problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)

@@ -28,6 +28,7 @@ from fedward_cli.results import (
 from fedward_cli.results.metrics import overall_metrics
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
+from fedward_cli.runs import unchanged
 from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_cli.runs.label_values import read_label_values
@@ -118,7 +119,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         nbytes_down=sum(site.nbytes_down for site in sites),
         aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
         failure=ending.failure,
-        problems=(*missing, *ending.problems, *unmeasured),
+        problems=(*missing, *ending.problems, *unchanged.of_federation(history.closed), *unmeasured),
     )
 
 

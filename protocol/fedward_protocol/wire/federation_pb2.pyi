@@ -1721,12 +1721,15 @@ class RoundClosed(_message.Message):
     WAIT_SECONDS_FIELD_NUMBER: _builtins.int
     AGGREGATE_SECONDS_FIELD_NUMBER: _builtins.int
     MODEL_FIELD_NUMBER: _builtins.int
+    IS_UNCHANGED_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     opened_at: _builtins.float
     closed_at: _builtins.float
     wait_seconds: _builtins.float
     """from the first update to the last"""
     aggregate_seconds: _builtins.float
+    is_unchanged: _builtins.bool
+    """the model is the one that the round began with"""
     @_builtins.property
     def sites(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -1744,10 +1747,11 @@ class RoundClosed(_message.Message):
         wait_seconds: _builtins.float = ...,
         aggregate_seconds: _builtins.float = ...,
         model: Global___ModelRef | None = ...,
+        is_unchanged: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["aggregate_seconds", b"aggregate_seconds", "closed_at", b"closed_at", "missing", b"missing", "model", b"model", "opened_at", b"opened_at", "round", b"round", "sites", b"sites", "wait_seconds", b"wait_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["aggregate_seconds", b"aggregate_seconds", "closed_at", b"closed_at", "is_unchanged", b"is_unchanged", "missing", b"missing", "model", b"model", "opened_at", b"opened_at", "round", b"round", "sites", b"sites", "wait_seconds", b"wait_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
