@@ -164,8 +164,9 @@ class Task:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if self.stopped or not self._federation._is_main:
             return
-        means = self._means(self._of_the_right_split(metrics or {}))
-        if means and isinstance(metrics, Scores) and self._scores_file:
+        metrics = self._of_the_right_split(metrics or {})
+        means = self._means(metrics)
+        if isinstance(metrics, Scores) and self._scores_file:
             Path(self._scores_file).write_text(metrics.single.to_json())
         if self.trains:
             if samples < 1:
@@ -234,6 +235,8 @@ class Task:
         for name, value in metrics.items():
             count = cases or 1
             total, count = value if isinstance(value, tuple) else (float(value) * count, count)
+            if isinstance(metrics, Scores) and not count:
+                continue
             if math.isfinite(total):
                 means[metric_name(name)] = (float(total), int(count))
             else:

@@ -15,6 +15,7 @@ from typing import Generic
 
 from fedward_imaging.datasets.cases import (
     MOST_LABELS,
+    TEST,
     TRAINING,
     VALIDATION,
     Case,
@@ -81,6 +82,8 @@ class Split(Generic[T]):
         skipped: number of unusable cases.
         patients: the patient of each training case.
         notices: warnings about the data set.
+        test: empty without `data.testFraction`.
+        names: for "validation" and "test", the name and the patient of each case.
     """
 
     training: list[T]
@@ -88,10 +91,18 @@ class Split(Generic[T]):
     skipped: int
     patients: list[str] = field(default_factory=list, compare=False)
     notices: list[Notice] = field(default_factory=list, compare=False)
+    test: list[T] = field(default_factory=list)
+    names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
 
 
 def load(
-    root: Path, data: Data, seed: int, prepare: Callable[[Folder], Callable[[Case, Scan], T]], threads: int = 1
+    root: Path,
+    data: Data,
+    seed: int,
+    prepare: Callable[[Folder], Callable[[Case, Scan], T]],
+    threads: int = 1,
+    *,
+    is_external: bool = False,
 ) -> Split[T]:
     """Find, check and divide the cases of a data set.
 
@@ -101,6 +112,7 @@ def load(
         seed: of the split.
         prepare: returns what makes of each case what is kept.
         threads: number of cases read at a time.
+        is_external: make every usable case a test case.
 
     Raises:
         RefusedError: the data set cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
@@ -123,13 +135,17 @@ def load(
         raise RefusedError(reason, f"none of {len(found)} cases can be used: {detail}")
     split: Split[T] = Split([], [], len(problems), notices=notices)
     sides = split_cases(folder, found, data, seed)
+    if is_external:
+        sides = [TEST if each.is_usable else "" for each in found]
+    held_out = {VALIDATION: split.validation, TEST: split.test}
     for each, side, patient in zip(found, sides, case_patients(folder, data, found), strict=True):
         if each.kept is not None and side == TRAINING:
             split.training.append(each.kept)
             split.patients.append(patient)
-        elif each.kept is not None and side == VALIDATION:
-            split.validation.append(each.kept)
-    if not split.training:
+        elif each.kept is not None and side in held_out:
+            held_out[side].append(each.kept)
+            split.names.setdefault(side, []).append((each.case.name, patient))
+    if not split.training and not is_external:
         detail = f"{len(found)} cases found, {len(problems)} of them unusable, none left to train on"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     return split

@@ -1,8 +1,7 @@
-"""Divide a site's patients into training and validation."""
+"""Divide a site's patients into training, validation and test."""
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
 from fedward_imaging.datasets.patients import case_patients, group_cases
 from fedward_imaging.datasets.split_files import follow_split_json
+from fedward_protocol.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -30,17 +30,20 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
 
 
 def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
-    """Divide cases that have been read: as `divide`, with "" for unusable cases and copies.
+    """Divide cases that have been read: as `divide`, with "" for unusable cases and copies, and "test" if asked for.
 
     Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
     """
     declared = _declared_sides(folder.root, folder.cases, data)
+    is_declared_test = [side == TEST for side in declared]
     for index in _of_test_patients(folder, data):
         if declared[index] != VALIDATION:
             declared[index] = TEST
     patients = case_patients(folder, data, checked)
     sound = [each.problem is None for each in checked]
     sides = _decide(declared, patients, sound, data.validation_fraction, seed)
+    if data.test_fraction:
+        sides = _with_test(sides, is_declared_test, patients, sound, data.test_fraction, seed)
     # A declared split may list a copy instead of the case that is kept.
     by_content = {
         (each.image_digest, each.label_digest): side for each, side in zip(checked, sides, strict=True) if side
@@ -84,7 +87,7 @@ def _decide(
 ) -> list[str]:
     reserved = _patients_on(declared, patients, VALIDATION, TEST)
     usable = {patient for patient, is_sound in zip(patients, sound, strict=True) if is_sound}
-    held_out = _hold_out(_patients_on(declared, patients, None) - reserved, usable, fraction, seed)
+    held_out = validation_patients(_patients_on(declared, patients, None) - reserved, usable, fraction, seed)
     sides = []
     for side, patient in zip(declared, patients, strict=True):
         if side is None:
@@ -94,13 +97,16 @@ def _decide(
     return sides
 
 
-def _hold_out(patients: set[str], usable: set[str], fraction: float, seed: int) -> set[str]:
-    def rank(patient: str) -> bytes:
-        return hashlib.sha256(f"{seed}:{patient}".encode(errors="surrogatepass")).digest()
-
-    ranked = sorted(patients, key=rank)
-    held_out = set(ranked[: round(fraction * len(ranked))])
-    if candidates := [patient for patient in ranked if patient in usable]:
-        held_out.add(candidates[0])
-        held_out.discard(candidates[-1])
-    return held_out
+def _with_test(
+    sides: list[str], is_declared: list[bool], patients: list[str], sound: list[bool], fraction: float, seed: int
+) -> list[str]:
+    """Add the data set's own test cases or, without any, move training patients to the test. Validation stays."""
+    used = _patients_on(list(sides), patients, TRAINING, VALIDATION)
+    if any(is_declared):
+        is_test = [declared and patient not in used for declared, patient in zip(is_declared, patients, strict=True)]
+    else:
+        usable = {patient for patient, is_sound in zip(patients, sound, strict=True) if is_sound}
+        training = _patients_on(list(sides), patients, TRAINING)
+        reserved = reserve_for_test(training, usable, round(fraction * len(used)), seed)
+        is_test = [side == TRAINING and patient in reserved for side, patient in zip(sides, patients, strict=True)]
+    return [TEST if tests else side for side, tests in zip(sides, is_test, strict=True)]

@@ -28,10 +28,10 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
     if not os.path.lexists(folder / SPLIT):
         return cases
     listed = read_json(folder / SPLIT, Reason.MALFORMED)
-    if not _holds_names(listed, {TRAINING, VALIDATION}):
-        detail = f'{SPLIT} must be {{"training": [case names], "validation": [case names]}}; leave test cases out'
+    if not (_holds_names(listed, {TRAINING, VALIDATION}) or _holds_names(listed, {TRAINING, VALIDATION, TEST})):
+        detail = f'{SPLIT} must be {{"training": [case names], "validation": [case names]}}, and may list "test" too'
         raise RefusedError(Reason.MALFORMED, detail)
-    return _follow(SPLIT, cases, listed[TRAINING], listed[VALIDATION])
+    return _follow(SPLIT, cases, listed[TRAINING], listed[VALIDATION], listed.get(TEST, ()))
 
 
 def with_sides(folder: Folder, description: Description) -> Folder:
@@ -59,15 +59,20 @@ def _holds_names(listed: Any, keys: set[str]) -> bool:
     return all(isinstance(names, list) and all(isinstance(name, str) for name in names) for names in listed.values())
 
 
-def _follow(source: str, cases: Sequence[Case], training: list[str], validation: list[str]) -> list[Case]:
+def _follow(
+    source: str, cases: Sequence[Case], training: list[str], validation: list[str], test: Sequence[str] = ()
+) -> list[Case]:
     names = CaseNames(case.name for case in cases)
     trained = dict.fromkeys(map(names.resolve, training), TRAINING)
     held_out = dict.fromkeys(map(names.resolve, validation), VALIDATION)
-    sides = trained | held_out
+    tested = dict.fromkeys(map(names.resolve, test), TEST)
+    sides = trained | held_out | tested
     if absent := sides.keys() - names.names:
         detail = f"lists {len(absent)} cases that are not in the folder; correct or remove their names"
     elif both := trained.keys() & held_out.keys():
         detail = f"puts {len(both)} patients in both training and validation; keep each on one side"
+    elif both := tested.keys() & (trained | held_out).keys():
+        detail = f"lists {len(both)} test cases for training or validation too; keep each on one side"
     elif any(case.side in (VALIDATION, TEST) and normal_name(case.name) in trained for case in cases):
         detail = "trains on cases that the data set holds out elsewhere; keep one of the two splits"
     else:

@@ -15,6 +15,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
+from fedward_imaging.datasets.cases import TEST, VALIDATION
 from fedward_imaging.datasets.dataset import Scan, Split, load, read_case, region_codes, undrawn_regions
 from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
 from fedward_imaging.segmentation.cache import Arrays, Cache
@@ -40,7 +41,9 @@ truth: for `original_parts`.
 _log = logging.getLogger(__name__)
 
 
-def load_cases(folders: Sequence[Path], plan: Plan, threads: int, cache_folder: Path | None = None) -> Split[Item]:
+def load_cases(
+    folders: Sequence[Path], plan: Plan, threads: int, cache_folder: Path | None = None, *, is_external: bool = False
+) -> Split[Item]:
     """Check and prepare the cases of all folders; each folder is divided by itself.
 
     With differential privacy, a training item is a patient: it returns any of the patient's cases.
@@ -49,7 +52,10 @@ def load_cases(folders: Sequence[Path], plan: Plan, threads: int, cache_folder: 
         RefusedError: a data set cannot be used.
     """
     preparation = _Preparation(plan, Cache(cache_folder))
-    splits = [load(folder, plan.data, plan.seed, preparation.of_folder, threads) for folder in folders]
+    splits = [
+        load(folder, plan.data, plan.seed, preparation.of_folder, threads, is_external=is_external)
+        for folder in folders
+    ]
     used = [item for split in splits for item in split.training + split.validation]
     if overlap := next(filter(None, map(preparation.overlaps.get, used)), None):
         detail = f"the regions {' and '.join(overlap)} overlap; set training.activation to sigmoid"
@@ -61,6 +67,8 @@ def load_cases(folders: Sequence[Path], plan: Plan, threads: int, cache_folder: 
         [item for split in splits for item in (_by_patient(split) if is_private else split.training)],
         [item for split in splits for item in split.validation],
         sum(split.skipped for split in splits),
+        test=[item for split in splits for item in split.test],
+        names={side: [name for split in splits for name in split.names.get(side, ())] for side in (VALIDATION, TEST)},
     )
 
 

@@ -11,29 +11,52 @@ import torch
 from numpy.typing import NDArray
 
 import fedward
+from fedward.scores import CaseScores
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.evaluation.scores import Mask, metric_names, score_regions
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.inference import Segmentation, predict, segment_prepared
 from fedward_protocol.plan import Plan
 
+_TEST_TOLERANCE_MM = 1.0
+
 
 def evaluate(
     network: torch.nn.Module, cases: Sequence[Item], plan: Plan, task: fedward.Task
 ) -> dict[str, tuple[float, int]]:
     """Return each metric's sum over the cases that have it, and their number."""
-    sums: dict[str, tuple[float, int]] = {}
-    for number, item in enumerate(cases, 1):
+    unnamed = [(str(number), str(number)) for number in range(len(cases))]
+    sums = score_cases(network, cases, unnamed, plan, task)
+    return {name: (total if count else math.nan, count) for name, (total, count) in sums.items()}
+
+
+def score_cases(
+    network: torch.nn.Module,
+    cases: Sequence[Item],
+    names: Sequence[tuple[str, str]],
+    plan: Plan,
+    task: fedward.Task,
+    *,
+    is_test: bool = False,
+) -> fedward.Scores:
+    """Return the metrics of each case; `names` has its name and its patient."""
+    evaluation = plan.evaluation
+    if is_test and evaluation.surface_tolerance is None:
+        evaluation = evaluation.model_copy(update={"surface_tolerance": _TEST_TOLERANCE_MM})
+        plan = plan.model_copy(update={"evaluation": evaluation})
+    rows = []
+    for item in cases:
         if task.stopped:
             break
-        for name, value in score_case(network, item(), plan).items():
-            total, count = sums.get(name, (0.0, 0))
-            sums[name] = (total + value, count + 1)
-        task.progress(number / len(cases), stage="evaluate")
-    if plan.evaluation.metric in metric_names(region_names(plan.data), plan.evaluation.most_metrics):
-        # A site without the region that selects the model still takes part; `task.submit` leaves NaN out.
-        sums.setdefault(plan.evaluation.metric, (math.nan, 0))
-    return sums
+        rows.append(score_case(network, item(), plan))
+        task.progress(len(rows) / len(cases), stage="evaluate")
+    possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
+    values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
+    if evaluation.metric in possible:
+        # A site without the region that selects the model still takes part.
+        values.setdefault(evaluation.metric, [math.nan] * len(rows))
+    scored = names[: len(rows)]
+    return fedward.Scores(CaseScores([case for case, _ in scored], [patient for _, patient in scored], values))
 
 
 def score_case(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> dict[str, float]:
@@ -54,7 +77,7 @@ def score_segmentation(
                 is_known = ~_voxels(truth, membership == UNKNOWN)
                 yield names[index], _voxels(truth, membership == INSIDE), found.mask(index) & is_known
 
-    return score_regions(names, masks(), spacing, plan.evaluation.most_metrics)
+    return score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
 
 
 def compare(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> tuple[Any, Any]:

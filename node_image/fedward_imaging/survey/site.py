@@ -12,6 +12,7 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedward_imaging.datasets.brats import RELEASES
+from fedward_imaging.datasets.cases import TEST
 from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
@@ -108,7 +109,7 @@ def survey(
     cases = [
         MeasuredCase(each.case.name, patient, each.kept)
         for each, patient, side in zip(checked, patients, sides, strict=True)
-        if side and each.kept is not None
+        if side and side != TEST and each.kept is not None
     ]
     notices = [*notices_of(folder, checked, data), *implausible(folder, channels, targets, cases)]
     try:

@@ -14,6 +14,7 @@ from fedward_protocol.files import write_file
 from fedward_protocol.job_token import EvaluationLimits, JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.shown_metrics import most_important
 from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -65,9 +66,7 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan) -> N
 
 
 def _cap_metrics(leaving: Report, most: int, selecting: str) -> None:
-    """Keep the job's metric first, and overall metrics before those of a region."""
-    names = sorted(leaving.metrics, key=lambda name: (name != selecting, "_" in name, name))
-    for name in names[most:]:
+    for name in set(leaving.metrics) - set(most_important(leaving.metrics, selecting, most)):
         del leaving.metrics[name]
 
 

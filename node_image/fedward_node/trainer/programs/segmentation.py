@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import math
+from typing import Any
 
 import torch
 
 import fedward
+from fedward.scores import CaseScores
 from fedward_imaging.allocation import reuse_freed_memory
+from fedward_imaging.datasets.cases import TEST, VALIDATION
 from fedward_imaging.datasets.dataset import patients_of
 from fedward_imaging.device import prepare_device
 from fedward_imaging.lean_import import without_optional_packages
@@ -23,7 +26,7 @@ with without_optional_packages():
     from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train
     from fedward_imaging.segmentation.transforms import Examples
-    from fedward_imaging.segmentation.validation import compare, evaluate
+    from fedward_imaging.segmentation.validation import compare, evaluate, score_cases
 
 __all__ = [
     "Checkpoint",
@@ -56,21 +59,25 @@ def main() -> None:
     network = build_network(plan)
     if not job.folders:
         fedward.connect(network)
-    cases = load_cases(job.folders, plan, threads, job.state)
+    cases = load_cases(job.folders, plan, threads, job.state, is_external=plan.is_external(job.site))
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )
+    federation.test_cases = len(cases.test)
     network.to(device)
-    private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy else None
+    private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
     for task in federation:
         task.load(network)
+        if task.tests:
+            task.submit_test(score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True))
+            continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
-        metrics = checkpoint.state.get("metrics")
+        metrics = _saved_metrics(checkpoint)
         if task.evaluates and metrics is None:
-            metrics = evaluate(network, cases.validation, plan, task)
+            metrics = score_cases(network, cases.validation, cases.names[VALIDATION], plan, task)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
-                checkpoint.save(metrics=metrics)
+                checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json())
         if task.trains and not task.stopped:
             train(network, cases.training, plan, task, checkpoint, private)
         if not task.stopped:
@@ -78,6 +85,12 @@ def main() -> None:
             loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
             privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss, **privacy_loss)
+
+
+def _saved_metrics(checkpoint: Checkpoint) -> dict[str, Any] | None:
+    if scores := checkpoint.state.get("scores"):
+        return fedward.Scores(CaseScores.from_json(scores))
+    return checkpoint.state.get("metrics")
 
 
 def _digest(network: torch.nn.Module) -> str:

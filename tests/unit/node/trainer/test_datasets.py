@@ -348,7 +348,8 @@ CASES = [folders.NAMES["brats2023"].format(index) for index in range(3)]
         ({"training": CASES, "validation": ["BraTS-GLI-77777-000"]}, "1 cases that are not in the folder"),
         ({"training": CASES, "validation": CASES[:2]}, "2 patients in both"),
         ({"training": CASES}, "must be"),
-        ({"training": CASES, "validation": [], "test": []}, "must be"),
+        ({"training": CASES, "validation": [], "other": []}, "must be"),
+        ({"training": CASES, "validation": [], "test": CASES[:1]}, "1 test cases for training"),
         ([CASES], "must be"),
     ],
 )
