@@ -9,13 +9,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_protocol.encodings.updates import Without, open_update, unshared_tensors
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import (
     Aggregation,
@@ -29,7 +30,7 @@ from fedward_protocol.plan import (
     TrimmedMean,
 )
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, TensorFile, Values, blocks, open_update, writing
+from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, TensorFile, Values, blocks, writing
 from fedward_server.events import UpdateArrived
 from fedward_server.models import Models
 from fedward_server.state import JobState
@@ -331,12 +332,16 @@ def aggregate_round(
         updates = [Update("", mean, 1.0)]
     else:
         updates = [
-            Update(update.site, open_update(path, model.layout), float(min(update.samples, cap)))
+            Update(
+                update.site, open_update(path, model.layout, plan.transport.encoding), float(min(update.samples, cap))
+            )
             for update, path in arrived
         ]
+    # Sites of earlier releases send noise or masks for these, and others nothing.
+    unshared = unshared_tensors(model.layout, plan.model)
     return aggregate(
         plan.aggregation,
-        updates,
+        [replace(update, values=Without(update.values, unshared)) for update in updates],
         model,
         [TensorFile(path) for path in models.moment_paths(round_number - 1, count if round_number > 1 else 0)],
         models.path(round_number),

@@ -60,7 +60,9 @@ class Attendance:
         receiving = asyncio.create_task(self._receive(session, messages))
         try:
             yield pb.HubMessage(
-                welcome=pb.Welcome(version=version, attempt=job.state.attempt, heartbeat_seconds=HEARTBEAT_S)
+                welcome=pb.Welcome(
+                    version=version, attempt=job.state.attempt, heartbeat_seconds=HEARTBEAT_S, packs=hello.packs
+                )
             )
             async for message in self._instructions(session):
                 yield message
@@ -79,7 +81,7 @@ class Attendance:
         with job.changes.subscribe(session.site) as changed:
             while not session.over.is_set():
                 changed.clear()
-                instruction = instruction_for(job.state, session.site)
+                instruction = job.models.patches.offer(instruction_for(job.state, session.site))
                 if instruction != sent:
                     yield instruction
                     sent = instruction

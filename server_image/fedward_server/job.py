@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import exponents
@@ -16,6 +17,7 @@ from fedward_server.aggregation import aggregate_round, check_enough
 from fedward_server.connections import ChangeNotifier, Clock, Connections, wait_for_change
 from fedward_server.decide import Aggregate, Record, Wait, decide
 from fedward_server.journal import Journal
+from fedward_server.messages import model_ref
 from fedward_server.metrics import Metrics
 from fedward_server.models import Models
 from fedward_server.state import JobState, Step, apply
@@ -164,15 +166,25 @@ class Job:
         updates = [(each, self.uploads.path(each.attempt, each.round, each.site, each.digest)) for each in arrivals]
         # A thread, because a large model takes seconds and heartbeats must be answered.
         made = await asyncio.to_thread(aggregate_round, self.state, closed.round, updates, self.models)
-        model = events.Model(round=closed.round, digest=made.model.digest, nbytes=made.model.nbytes)
+        file = await asyncio.to_thread(self._add_patch, closed.round, made.model)
+        model = events.Model(round=closed.round, digest=file.digest, nbytes=file.nbytes)
         seconds = self.clock.now() - started
         await self.record(lambda _, now: events.ModelMade(at=now, model=model, seconds=seconds, shares=made.shares))
         await self._delete_unneeded()
+
+    def _add_patch(self, round_number: int, made: FileDigest) -> FileDigest:
+        base = self.state.latest
+        if base is None:
+            return made
+        before = self.models.path(base.round)
+        after = self.models.path(round_number)
+        return self.models.patches.add(round_number, before, base.digest, after, made, self.plan.transport.encoding)
 
     async def _delete_unneeded(self) -> None:
         state = self.state
         if state.latest is not None:
             await asyncio.to_thread(self.models.keep, state.kept_models, state.latest.round)
+            await asyncio.to_thread(self.models.patches.keep, model_ref(state.latest))
             await asyncio.to_thread(self.uploads.keep, state.kept_rounds)
 
     async def _pause_or_fail(self, error: RefusedError) -> float:

@@ -14,6 +14,7 @@ from fedward_protocol.probes import write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_server.events import Model
+from fedward_server.patches import Patches
 
 
 class Models:
@@ -21,6 +22,7 @@ class Models:
 
     def __init__(self, root: Path) -> None:
         self._root = root
+        self.patches = Patches(root.with_name(f"{root.name}-patches"))
         root.mkdir(parents=True, exist_ok=True)
         for path in root.glob("*.momentum.safetensors"):  # the first release's name for FedAvgM's only moment
             path.replace(path.with_name(path.name.replace(".momentum.", ".moment1.")))

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import asyncio
+import io
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from functools import partial
+from pathlib import Path
 from typing import Any
 
+from fedward_protocol.encodings.patches import is_rounded
+from fedward_protocol.encodings.updates import check_finite, largest_update_nbytes, open_update
+from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import peer_identity, to_message
 from fedward_protocol.tensors import (
     Compression,
     Layout,
-    check_finite,
     chunk_data,
-    largest_update_nbytes,
-    open_update,
     read_chunks,
 )
 from fedward_protocol.wire import federation_pb2 as pb
@@ -65,14 +67,14 @@ class Transfers:
         async with refusing(job, "FetchModel", site, context):
             if (peer := peer_identity(context)) != hub_identity(job):
                 check_site(peer, peer.name, job.state)
-            model = self._find_model(request)
+            path = self._find_model(request)
         wants_zstd = job.plan.transport.compression == "zstd" and "zstd" in request.accept_compression
         compression: Compression = "zstd" if wants_zstd else "none"
         is_delivery = job.state.phase is Phase.COMPLETED
         recipient = site if is_delivery else None
         self._note_delivery(recipient, is_delivered=False)
         # Opened before the first chunk: a model that is deleted meanwhile is still sent to its end.
-        with job.models.path(model.round).open("rb") as file:
+        with io.BytesIO(job.layout.header) if request.header_only else path.open("rb") as file:
             async with self._downloads.take() as slot:
                 for chunk in read_chunks(file, request.offset, compression):
                     with slot.waiting_for_link():
@@ -93,15 +95,18 @@ class Transfers:
         if is_delivered:
             self._job.changes.notify(site)
 
-    def _find_model(self, request: pb.FetchModelRequest) -> events.Model:
-        state = self._job.state
-        check_job(request.job, state)
-        for model in state.kept_models:
-            if model.digest == request.digest:
-                if request.offset > model.nbytes:
-                    raise RefusedError(Reason.WRONG_OFFSET, f"{request.offset} of {model.nbytes} bytes")
-                return model
-        raise RefusedError(Reason.MODEL_UNKNOWN, request.digest.hex()[:64])
+    def _find_model(self, request: pb.FetchModelRequest) -> Path:
+        """Return the file of a model or a patch."""
+        job = self._job
+        check_job(request.job, job.state)
+        models = {model.digest: (job.models.path(model.round), model.nbytes) for model in job.state.kept_models}
+        found = models.get(request.digest) or job.models.patches.find(request.digest)
+        if found is None:
+            raise RefusedError(Reason.MODEL_UNKNOWN, request.digest.hex()[:64])
+        path, nbytes = found
+        if request.offset > nbytes:
+            raise RefusedError(Reason.WRONG_OFFSET, f"{request.offset} of {nbytes} bytes")
+        return path
 
     async def _transfer(self, call: str, answers: AsyncGenerator[Any], context: Context) -> None:
         """Send the answers until there are no more, or the site is dismissed, however long it does not read."""
@@ -147,7 +152,7 @@ class Transfers:
         try:
             check_job(header.job, job.state)
             if not is_acknowledged(header, job.state):
-                check_header(header, job.state, largest_update_nbytes(job.layout))
+                check_header(header, job.state, largest_update_nbytes(job.layout, job.plan.transport.encoding))
                 async with self._uploads.take() as slot:
                     upload = await asyncio.to_thread(self._open_upload, header)
                     yield pb.UpdateReply(resume_from=upload.offset)
@@ -163,7 +168,7 @@ class Transfers:
     async def _accept(self, header: pb.UpdateHeader, upload: Upload, started: float) -> None:
         """Check a complete update and record its arrival."""
         job = self._job
-        await asyncio.to_thread(_verify, upload, job.layout, job.plan.aggregation.is_secure)
+        await asyncio.to_thread(_verify, upload, job.layout, job.plan)
         try:
             await job.record(partial(_arrived, header, started))
         except RefusedError:
@@ -173,6 +178,8 @@ class Transfers:
     def _open_upload(self, header: pb.UpdateHeader) -> Upload:
         # The end of the round writes the next model, and the optimiser's moments of the same size.
         reserve = (1 + len(initial_moments(self._job.plan.aggregation))) * self._job.layout.nbytes
+        if is_rounded(self._job.plan.transport.encoding):
+            reserve += self._job.layout.nbytes // 2  # its patch
         return self._job.uploads.open(
             header.job.attempt, header.round, header.site, header.digest, header.nbytes, reserve
         )
@@ -207,13 +214,13 @@ class Transfers:
         return True
 
 
-def _verify(upload: Upload, model: Layout, is_masked: bool) -> None:
+def _verify(upload: Upload, model: Layout, plan: Plan) -> None:
     """Make the update durable and check its contents; one that is refused for them is deleted."""
     upload.finish()
     try:
-        update = open_update(upload.path, model)
-        if not is_masked:
-            check_finite(update)
+        update = open_update(upload.path, model, plan.transport.encoding)
+        if not plan.aggregation.is_secure:
+            check_finite(update, model)
     except RefusedError:
         upload.discard()
         raise

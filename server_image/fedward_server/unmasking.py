@@ -8,9 +8,10 @@ from pathlib import Path
 import numpy as np
 
 from fedward_protocol import secure_aggregation as secagg
+from fedward_protocol.encodings.updates import open_update
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import TensorFile, Values, open_update
+from fedward_protocol.tensors import TensorFile, Values
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.state import Masking
@@ -40,7 +41,7 @@ class UnmaskedMean:
         model: TensorFile,
         digest: bytes,
     ) -> None:
-        self._files = [open_update(path, model.layout) for _, path in arrived]
+        self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
         ranges = secagg.exponents(model)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
         first = arrived[0][0]

@@ -44,6 +44,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
             highest=min(SUPPORTED.highest, message.versions.highest),
         ),
         software=message.software,
+        packs=message.packs,
         training_cases=_count(message.training_cases, min_cases),
         validation_cases=_count(message.validation_cases, min_cases),
         skipped_cases=_count(message.skipped_cases, min_cases),

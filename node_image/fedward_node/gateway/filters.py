@@ -9,7 +9,7 @@ import math
 import os
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from fractions import Fraction
@@ -22,10 +22,20 @@ from fedward_node.gateway.accounting import DEFAULT_DELTA, MEANINGFUL_EPSILON, C
 from fedward_node.gateway.keys import derive_key
 from fedward_node.gateway.masking import MaskedUpdate
 from fedward_node.noise import Random, Reals
+from fedward_protocol.encodings import first_release
+from fedward_protocol.encodings.packed import is_packed
+from fedward_protocol.encodings.updates import (
+    Without,
+    check_finite,
+    frozen_tensors,
+    open_update,
+    unshared_tensors,
+    write_update,
+)
 from fedward_protocol.files import refusing_when_full
-from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, NormClip, Percentile, SparseVector
+from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Model, NormClip, Percentile, SparseVector
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import BlockSource, Layout, Values, check_finite, open_update, write_update
+from fedward_protocol.tensors import BlockSource, Layout, Values
 
 _BLOCK = 1 << 18
 """Elements that are processed at a time."""
@@ -39,16 +49,17 @@ class Update:
 
     Attributes:
         values: float32.
-        tensors: where each tensor lies in it.
+        tensors: where each tensor lies in it; frozen ones take no room.
     """
 
-    def __init__(self, source: BlockSource, model: Layout, folder: Path) -> None:
+    def __init__(self, source: BlockSource, model: Layout, folder: Path, frozen: Collection[str] = ()) -> None:
         self._folder = folder
         self.tensors: dict[str, slice] = {}
         size = 0
         for spec in model.specs:
-            self.tensors[spec.name] = slice(size, size + spec.size)
-            size += spec.size
+            length = 0 if spec.name in frozen else spec.size
+            self.tensors[spec.name] = slice(size, size + length)
+            size += length
         self.values = self.scratch(size)
         for name, place in self.tensors.items():
             for start in range(0, place.stop - place.start, _BLOCK):
@@ -219,6 +230,7 @@ class Release:
         meaningful: whether there is a guarantee with an ε that protects anyone.
         seconds: how long filtering took.
         masked_samples: the masked number of training cases, with secure aggregation.
+        nbytes_in: length of a whole update in fp32. That of the trainer's file would reveal how many values changed.
     """
 
     digest: str
@@ -230,6 +242,7 @@ class Release:
     meaningful: bool = False
     seconds: float = 0.0
     masked_samples: int = 0
+    nbytes_in: int = 0
 
 
 _OWN_REASONS = (Reason.FILTER_FAILED, Reason.STORAGE_FULL, Reason.ROUND_CLOSED)
@@ -244,6 +257,7 @@ def filter_update(
     out: Path,
     key: bytes,
     mask: Callable[[BlockSource, Layout], MaskedUpdate] | None = None,
+    settings: Model | None = None,
 ) -> Release:
     """Filter the update in the file `raw` and write it to `out`, which does not exist after any failure.
 
@@ -255,28 +269,36 @@ def filter_update(
         out: the file to write.
         key: for noise; never used for another update or other filters.
         mask: masks the filtered update for secure aggregation.
+        settings: the plan's, which name the tensors that are not shared.
 
     Raises:
         RefusedError: FILTER_FAILED, whatever went wrong; STORAGE_FULL; ROUND_CLOSED, there are no masks any more.
     """
     started = time.monotonic()
     guarantees = []
+    settings = settings or Model()
     try:
         # Parameters beyond arithmetic raise, instead of becoming infinities that a later clip would hide.
         with np.errstate(over="raise", invalid="raise", divide="raise"), refusing_when_full():
-            source: BlockSource = open_update(raw, model)
+            source = open_update(raw, model, encoding)
             if filters:
-                source = update = Update(source, model, out.parent)
+                source = update = Update(source, model, out.parent, frozen_tensors(model, settings))
                 update.check_finite()
                 for index, rule in enumerate(filters):
                     found = _FILTERS[type(rule)](rule, update, Random(derive_key(key, index, rule.name)))
                     guarantees += [found] if found else []
                     update.check_finite()
+            unshared = unshared_tensors(model, settings)
+            source = Without(source, unshared)
+            # A trainer packs if the aggregator can read that. Those of the first release never do.
+            packs = is_packed(raw) or encoding in first_release.ENCODINGS
             masked = mask(source, model) if mask else None
+            if masked is not None:  # an aggregator of an earlier release unmasks all tensors
+                source = Without(masked, unshared if packs else ())
             with out.open("wb") as file:
-                written = write_update(file, masked or source, model, encoding)
+                written = write_update(file, source, model, encoding, packs=packs)
             if masked is None:
-                check_finite(open_update(out, model))  # noise may overflow fp16
+                check_finite(open_update(out, model, encoding), model)  # noise may overflow fp16
         # Only the last filter's output leaves. Filters after a private one cannot weaken it, and those before it cannot
         # either, since it hides which of any two updates came in: the strongest guarantee holds for the whole chain.
         best = min(guarantees, key=lambda each: each.epsilon, default=None)
@@ -290,6 +312,7 @@ def filter_update(
             meaningful=best is not None and best.epsilon <= MEANINGFUL_EPSILON,
             seconds=time.monotonic() - started,
             masked_samples=masked.samples if masked else 0,
+            nbytes_in=model.encoded("fp32").nbytes,
         )
     except BaseException as error:
         out.unlink(missing_ok=True)

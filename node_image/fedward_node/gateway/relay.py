@@ -384,6 +384,8 @@ class Session:
         message: object = await call.read()
         with self._metrics.relayed():
             while isinstance(message, pb.HubMessage):
+                if message.WhichOneof("body") == "welcome":
+                    message.welcome.filtered = bool(self._token.required_filters)
                 if message.WhichOneof("body") == "train" and message.train.evaluate:
                     self._requested = message.train.model.digest
                 if message.WhichOneof("body") == "evaluate":

@@ -32,9 +32,10 @@ from fedward_node.gateway.migration import adopt_release
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
 from fedward_node.gateway.relay import check_sender, metric_facts
 from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import Encoding, Filter, Plan
+from fedward_protocol.plan import Encoding, Filter, Model, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
     BlockSource,
@@ -42,7 +43,6 @@ from fedward_protocol.tensors import (
     Layout,
     chunk_data,
     header_nbytes,
-    largest_update_nbytes,
 )
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -114,7 +114,7 @@ class Submissions:
         filters = (*plan.privacy.filters, *token.required_filters)
         is_secure = plan.aggregation.is_secure
         if not filters and not is_secure:
-            await self._layout(header, channel)  # refuses an update that is too large
+            await self._layout(header, plan, channel)  # refuses an update that is too large
             unchanged = Release(header.digest.hex(), header.nbytes)
             chunks = partial(self._relayed_update(header).relay, context)
             return await self._send(token, plan, header, loss, unchanged, chunks, channel)
@@ -132,13 +132,15 @@ class Submissions:
 
         release = await asyncio.to_thread(_find_stored, description)
         if release is None:
-            layout = await self._layout(header, channel)
+            layout = await self._layout(header, plan, channel)
             if is_secure:
                 await self._masking.wait(token, header.round)
             raw = await self._store(header, description, context)
             # Continues if the trainer disconnects; it will submit the same update again.
             mask = partial(self._masking.mask, token, plan, header) if is_secure else None
-            release = await asyncio.shield(self._filter(raw, layout, filters, encoding, description, key, mask))
+            release = await asyncio.shield(
+                self._filter(raw, layout, filters, encoding, description, key, mask, plan.model)
+            )
 
         file = _update_file(description, release)
         reply = await self._send(token, plan, header, loss, release, partial(file_chunks, file), channel)
@@ -170,7 +172,7 @@ class Submissions:
                 delta=release.delta,
                 spent_epsilon=spent or 0.0,
                 meaningful=release.meaningful,
-                nbytes_in=header.nbytes,
+                nbytes_in=release.nbytes_in or header.nbytes,
                 filter_seconds=release.seconds,
             )
         )
@@ -253,7 +255,7 @@ class Submissions:
             self._key, token.job.uid, token.attempt, header.round, header.digest.hex(), settings, encoding
         )
 
-    async def _layout(self, header: pb.UpdateHeader, channel: grpc.aio.Channel) -> Layout:
+    async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
         """Return the layout of the job's models, read from the beginning of the one that was trained.
 
         Raises:
@@ -262,7 +264,7 @@ class Submissions:
         key = (header.job.uid, header.job.attempt)
         if key not in self._layouts:
             stub: FederationAsyncStub = FederationStub(channel)
-            call = stub.FetchModel(pb.FetchModelRequest(job=header.job, digest=header.model_digest))
+            call = stub.FetchModel(pb.FetchModelRequest(job=header.job, digest=header.model_digest, header_only=True))
             prefix = b""
             try:
                 async for chunk in call:
@@ -272,7 +274,7 @@ class Submissions:
             finally:
                 call.cancel()
             self._layouts[key] = Layout.parse(prefix)
-        largest = largest_update_nbytes(self._layouts[key])
+        largest = largest_update_nbytes(self._layouts[key], plan.transport.encoding)
         if header.nbytes > largest:
             detail = f"{header.nbytes} bytes; an update of this model has {largest} at most"
             raise RefusedError(Reason.TOO_LARGE, detail)
@@ -304,6 +306,7 @@ class Submissions:
         description: Path,
         key: bytes,
         mask: Callable[[BlockSource, Layout], MaskedUpdate] | None,
+        settings: Model,
     ) -> Release:
         """Make a release from the update in the file `raw`, and delete that."""
 
@@ -314,7 +317,7 @@ class Submissions:
                     return found
                 # Read before masking: the next round deletes the masks first, and this description later.
                 before = _read_release(description) if mask else None
-                release = filter_update(raw, layout, filters, encoding, draft, key, mask)
+                release = filter_update(raw, layout, filters, encoding, draft, key, mask, settings)
                 if before and (before.digest, before.masked_samples) != (release.digest, release.masked_samples):
                     detail = "the masked update is damaged, and the trainer has another one now"
                     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 import grpc
 
 from fedward_node.trainer.alone import train_alone
+from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task
@@ -30,14 +31,15 @@ from fedward_node.trainer.session import (
 )
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
-from fedward_protocol.files import FileDigest, refusing_when_full, write_file
+from fedward_protocol.encodings.updates import Difference, write_update
+from fedward_protocol.files import FileDigest, refusing_when_full, replacing, write_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.summaries import Summaries
-from fedward_protocol.tensors import TensorFile, Values, encode_update
+from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 
 WINDOW_S = 60.0
@@ -156,6 +158,7 @@ class Agent:
             validation_cases=cases.validation,
             skipped_cases=cases.skipped,
             plan=self._plan.canonical(),
+            packs=True,
         )
         return Session(self._gateway, hello, self._measurements, self._backoff)
 
@@ -217,7 +220,7 @@ class Agent:
     async def _train(self, instruction: pb.Train) -> None:
         logs.about(round=instruction.round)
         _log.info("round begins", extra={"model": instruction.model.digest.hex()[:12]})
-        self._state.tidy(instruction.round, instruction.model.digest)
+        self._state.tidy(instruction.round)
         header = self._state.update(instruction.round, instruction.model.digest) or await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
@@ -238,9 +241,7 @@ class Agent:
         if task.evaluates:
             known = await self._store_evaluation(instruction.model, result)
         evaluation = known or pb.Evaluation()
-        # Filters need exact values; they encode the update afterwards.
-        encoding = "fp32" if self._plan.privacy.filters else self._plan.transport.encoding
-        digest = await self._retry(lambda _: asyncio.to_thread(encode_difference, path, trained, model, encoding))
+        digest = await self._retry(lambda _: asyncio.to_thread(self._encode, path, trained, model))
         header = pb.UpdateHeader(
             site=self._site,
             round=instruction.round,
@@ -264,6 +265,13 @@ class Agent:
         found = {"samples": result.samples, "nbytes": digest.nbytes, "seconds": round(result.train_s, 3)}
         _log.info("update is ready", extra=found)
         return header
+
+    def _encode(self, path: Path, trained: Path, model: Path) -> FileDigest:
+        welcome = self._session.welcome
+        # Filters and masks need exact values; the gateway encodes the update afterwards.
+        is_rewritten = self._plan.privacy.filters or welcome.filtered or self._plan.aggregation.is_secure
+        encoding = "fp32" if is_rewritten else self._plan.transport.encoding
+        return encode_difference(path, trained, model, encoding, packs=welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
@@ -321,7 +329,11 @@ class Agent:
     async def _fetch(self, ref: pb.ModelRef, round_number: int) -> Path:
         path = self._state.model_path(ref.digest)
         self._report(round_number, "fetch")
-        await self._retry(lambda token: self._gateway.fetch(token, self._job, ref, path))
+
+        async def fetch(wanted: pb.ModelRef, file: Path) -> None:
+            await self._retry(lambda token: self._gateway.fetch(token, self._job, wanted, file))
+
+        await download(ref, path, self._plan.transport.encoding, fetch)
         return path
 
     def _report(self, round_number: int, stage: str, fraction: float = 0.0, loss: float = float("nan")) -> None:
@@ -436,8 +448,8 @@ class State:
         """Delete an update's header, before its file is rewritten."""
         self.update_path(round_number).with_suffix(".pb").unlink(missing_ok=True)
 
-    def tidy(self, round_number: int, model_digest: bytes) -> None:
-        """Delete other models, and updates of earlier rounds."""
+    def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
+        """Delete updates of earlier rounds, and all other models if one is named."""
         for path in (self._folder / "models").iterdir():
             if not path.name.startswith(model_digest.hex()):
                 path.unlink()
@@ -446,17 +458,8 @@ class State:
                 path.unlink()
 
 
-class _Difference:
-    """The difference of two models; a `BlockSource`."""
-
-    def __init__(self, trained: TensorFile, model: TensorFile) -> None:
-        self._trained, self._model = trained, model
-
-    def read(self, name: str, start: int, stop: int) -> Values:
-        return self._trained.read(name, start, stop) - self._model.read(name, start, stop)
-
-
-def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding) -> FileDigest:
+def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding, *, packs: bool = False) -> FileDigest:
     """Write the difference of two safetensors files as an update."""
     after, before = TensorFile(trained), TensorFile(model)
-    return encode_update(path, _Difference(after, before), before.layout, encoding)
+    with refusing_when_full(), replacing(path) as file:
+        return write_update(file, Difference(after, before), before.layout, encoding, packs=packs)

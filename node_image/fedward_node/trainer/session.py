@@ -270,6 +270,7 @@ class Session:
 
     Attributes:
         instructions: the hub's. The latest one counts; it is repeated after a reconnection.
+        welcome: of the latest stream.
     """
 
     def __init__(
@@ -282,6 +283,7 @@ class Session:
         self._gateway, self._hello, self._throughput, self._backoff = gateway, hello, throughput, backoff
         self.instructions: asyncio.Queue[Instruction] = asyncio.Queue()
         self._outbox: asyncio.Queue[pb.SiteMessage] = asyncio.Queue()
+        self.welcome = pb.Welcome()
         self._progress: pb.Progress | None = None
         self._failure: pb.Refusal | None = None
         self._is_connected = self._has_left = False
@@ -341,6 +343,7 @@ class Session:
         if message.WhichOneof("body") != "welcome":
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a welcome")
         self._is_connected = True
+        self.welcome = message.welcome
         _log.info("connected", extra={"version": message.welcome.version, "attempt": message.welcome.attempt})
         self._outbox = asyncio.Queue()
         sending = asyncio.create_task(self._send(call, message.welcome.heartbeat_seconds))

@@ -58,13 +58,11 @@ class SiteJobStatusFields(Resource):
 
 
 class TransportSpec(Resource):
-    """How updates are encoded and sent. Unlike the plan's `Transport`, it opens jobs with a removed encoding."""
+    """How updates are encoded and sent."""
 
     model_config = ConfigDict(from_attributes=True)
 
-    encoding: Literal[Encoding, "bf16", "int8", "sparse"] = Field(
-        "fp32", description="How numbers are written in an update; a job with bf16, int8 or sparse does not start"
-    )
+    encoding: Encoding = Field("fp32", description="How numbers are written in an update; fp16, bf16 and int8 round")
     compression: Literal["none", "zstd"] = Field("none", description="How chunks are compressed")
 
 

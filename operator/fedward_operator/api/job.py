@@ -41,7 +41,9 @@ from fedward_protocol.plan import (
     Privacy,
     ScriptOptions,
     Training,
+    is_unset,
 )
+from fedward_protocol.plan.model import TensorPatterns
 
 _HTTP = r"^https?://[^\s/?#]+(/[^\s?#]*)?$"
 _LONGEST_URI = 2048
@@ -203,6 +205,11 @@ class ModelSource(Resource):
     initial: InitialWeights | None = Field(None, description="Initial weights; random if left out")
     local: tuple[Annotated[str, Field(min_length=1, max_length=256)], ...] = Field(
         (), max_length=64, description="Shell patterns of tensors that stay at each site, such as head.*"
+    )
+    trainable: TensorPatterns | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
 
     @property

@@ -6,7 +6,6 @@ import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
-from typing import get_args
 
 from pydantic import ValidationError
 
@@ -16,7 +15,6 @@ from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.configuration import Choice, ConfigurationError, configure
 from fedward_protocol.plan import (
     Bundle,
-    Encoding,
     Evaluation,
     JobIdentity,
     Model,
@@ -160,9 +158,6 @@ def resolve(
     if rounds.patience is not None and not evaluation.metric:
         text = "needs spec.evaluation.metric: the metric of the training program that decides which model is better"
         findings.append(FieldError(("spec", "rounds", "patience"), text))
-    if spec.transport.encoding not in get_args(Encoding):
-        text = f"this version cannot send {spec.transport.encoding}; use fp16 or fp32, with compression: zstd"
-        findings.append(FieldError(("spec", "transport", "encoding"), text))
     if job.metadata.uid is None:
         findings.append(FieldError(("metadata", "uid"), "the job has no uid yet"))
     if findings or job.metadata.uid is None:
@@ -210,6 +205,7 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
         script=Script(files=dict(code), **script.model_dump(exclude={"config_map"})) if script else None,
         initial=weights,
         local=source.local,
+        trainable=source.trainable,
     )
 
 

@@ -14,6 +14,10 @@ from fedward_protocol.plan.base import Frozen, is_unset
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """No part begins with a dot, so the path cannot lead out of the program's folder."""
 
+TensorPatterns = Annotated[
+    tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(min_length=1, max_length=64)
+]
+
 
 class Network(Frozen):
     """A network of MONAI's, by name, trained with the built-in segmentation task."""
@@ -89,6 +93,11 @@ class Model(Frozen):
         tuple[Annotated[str, Field(min_length=1, max_length=256)], ...],
         Field(max_length=64, description="Shell patterns of tensors that each site keeps to itself, such as head.*"),
     ] = ()
+    trainable: TensorPatterns | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
+    )
 
     @property
     def is_built_in(self) -> bool:

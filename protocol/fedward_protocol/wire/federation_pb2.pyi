@@ -380,6 +380,7 @@ class Hello(_message.Message):
     VALIDATION_CASES_FIELD_NUMBER: _builtins.int
     SKIPPED_CASES_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
+    PACKS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
     training_cases: _builtins.int
@@ -389,6 +390,8 @@ class Hello(_message.Message):
     """unreadable, left out as the plan's policy says"""
     plan: _builtins.bytes
     """canonical JSON; from the trainer to its gateway, which does not pass it on"""
+    packs: _builtins.bool
+    """trainer and gateway can write packed updates (fedward_protocol.encodings.packed)"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -404,10 +407,11 @@ class Hello(_message.Message):
         validation_cases: _builtins.int = ...,
         skipped_cases: _builtins.int = ...,
         plan: _builtins.bytes = ...,
+        packs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "plan", b"plan", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -657,20 +661,28 @@ class Welcome(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     ATTEMPT_FIELD_NUMBER: _builtins.int
     HEARTBEAT_SECONDS_FIELD_NUMBER: _builtins.int
+    PACKS_FIELD_NUMBER: _builtins.int
+    FILTERED_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """the protocol version of this stream"""
     attempt: _builtins.int
     heartbeat_seconds: _builtins.float
+    packs: _builtins.bool
+    """the hello offered packed updates, and the aggregator reads them"""
+    filtered: _builtins.bool
+    """set by the gateway: the hospital has filters of its own, which need exact values"""
     def __init__(
         self,
         *,
         version: _builtins.int = ...,
         attempt: _builtins.int = ...,
         heartbeat_seconds: _builtins.float = ...,
+        packs: _builtins.bool = ...,
+        filtered: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "heartbeat_seconds", b"heartbeat_seconds", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attempt", b"attempt", "filtered", b"filtered", "heartbeat_seconds", b"heartbeat_seconds", "packs", b"packs", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -683,25 +695,59 @@ class ModelRef(_message.Message):
     ROUND_FIELD_NUMBER: _builtins.int
     DIGEST_FIELD_NUMBER: _builtins.int
     NBYTES_FIELD_NUMBER: _builtins.int
+    PATCHES_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     """rounds aggregated into it"""
     digest: _builtins.bytes
     """SHA-256 of the whole safetensors file"""
     nbytes: _builtins.int
+    @_builtins.property
+    def patches(self) -> _containers.RepeatedCompositeFieldContainer[Global___Patch]:
+        """in Train and Evaluate: of the last rounds up to this model, oldest first"""
+
     def __init__(
         self,
         *,
         round: _builtins.int = ...,
         digest: _builtins.bytes = ...,
         nbytes: _builtins.int = ...,
+        patches: _abc.Iterable[Global___Patch] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "nbytes", b"nbytes", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["digest", b"digest", "nbytes", b"nbytes", "patches", b"patches", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ModelRef: _TypeAlias = ModelRef  # noqa: Y015
+
+@_typing.final
+class Patch(_message.Message):
+    """A file that turns one model into the next (fedward_protocol.encodings.patches). FetchModel returns it by its digest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BASE_FIELD_NUMBER: _builtins.int
+    DIGEST_FIELD_NUMBER: _builtins.int
+    NBYTES_FIELD_NUMBER: _builtins.int
+    base: _builtins.bytes
+    """digest of the model that it applies to"""
+    digest: _builtins.bytes
+    nbytes: _builtins.int
+    def __init__(
+        self,
+        *,
+        base: _builtins.bytes = ...,
+        digest: _builtins.bytes = ...,
+        nbytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "digest", b"digest", "nbytes", b"nbytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Patch: _TypeAlias = Patch  # noqa: Y015
 
 @_typing.final
 class Train(_message.Message):
@@ -880,8 +926,11 @@ class FetchModelRequest(_message.Message):
     DIGEST_FIELD_NUMBER: _builtins.int
     OFFSET_FIELD_NUMBER: _builtins.int
     ACCEPT_COMPRESSION_FIELD_NUMBER: _builtins.int
+    HEADER_ONLY_FIELD_NUMBER: _builtins.int
     digest: _builtins.bytes
     offset: _builtins.int
+    header_only: _builtins.bool
+    """the safetensors header suffices; earlier releases send the whole file"""
     @_builtins.property
     def job(self) -> Global___JobRef: ...
     @_builtins.property
@@ -895,10 +944,11 @@ class FetchModelRequest(_message.Message):
         digest: _builtins.bytes = ...,
         offset: _builtins.int = ...,
         accept_compression: _abc.Iterable[_builtins.str] | None = ...,
+        header_only: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_compression", b"accept_compression", "digest", b"digest", "job", b"job", "offset", b"offset"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accept_compression", b"accept_compression", "digest", b"digest", "header_only", b"header_only", "job", b"job", "offset", b"offset"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -977,7 +1027,7 @@ class UpdateHeader(_message.Message):
     site: _builtins.str
     round: _builtins.int
     digest: _builtins.bytes
-    """SHA-256 of the whole safetensors file that follows"""
+    """SHA-256 of the whole file that follows"""
     nbytes: _builtins.int
     model_digest: _builtins.bytes
     """the global model that the difference was taken against"""

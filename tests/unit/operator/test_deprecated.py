@@ -9,7 +9,6 @@ from tests import releases
 from tests.unit.operator.site.conftest import VOLUME, policy
 from tests.unit.operator.test_api import fields, schema_of
 
-from fedward_cli.errors import InputError
 from fedward_cli.job_file import load_job
 from fedward_operator.api import deprecated
 from fedward_operator.api.crds import KINDS
@@ -58,14 +57,12 @@ def test_different_filters_under_both_names_are_refused():
         policy(privacy={"floor": [CLIP], "requiredFilters": [CLIP | {"maxNorm": 99}]})
 
 
-def test_the_first_examples_load_and_a_removed_encoding_is_refused_with_a_remedy():
+def test_the_first_examples_load():
     examples = releases.unpacked("91788e6") / "examples"
     (required,) = load_job(examples / "brain-tumour.yaml").policies["west"].spec.privacy.required_filters
     assert required.max_norm == 50
     brats = load_job(examples / "brats-2023.yaml")
-    with pytest.raises(InputError, match="cannot send sparse; use fp16"):
-        brats.plan()
-    assert load_job(examples / "brats-2023.yaml", ["transport.encoding=fp16"]).plan().rounds.count == 300
+    assert brats.plan().transport.encoding == "sparse"
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)

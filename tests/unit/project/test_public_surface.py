@@ -13,9 +13,6 @@ import yaml
 from tests import releases
 from tests.releases import RELEASES, ROOT
 
-NOT_RESTORED = tuple(f"federatedjobs/v1alpha1.spec.transport.encoding={name}" for name in ("bf16", "int8", "sparse"))
-"""What 91788e6 had and this version lacks; docs/upgrading.md names each."""
-
 COMMANDS = """
 import typer
 from fedward_cli.main import app
@@ -80,8 +77,6 @@ def test_nothing_of_a_release_is_missing(surface, release):
     assert len(released) > 30
     open_objects = tuple(path.removesuffix("*") for path in current if path.endswith(".*"))
     missing = {each for each in released - current if not each.startswith(open_objects) and not each.endswith(".*")}
-    if release == "91788e6":
-        missing = {each for each in missing if not each.startswith(NOT_RESTORED)}
     assert not missing, "\n".join(sorted(missing))
 
 

@@ -202,6 +202,16 @@ spec:
                       type: string
                       minLength: 1
                       maxLength: 256
+                  trainable:
+                    type: array
+                    description: Shell patterns of the only tensors that training changes; the others get no noise and no
+                      masks
+                    minItems: 1
+                    maxItems: 64
+                    items:
+                      type: string
+                      minLength: 1
+                      maxLength: 256
                 x-kubernetes-validations:
                 - rule: has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)
                   message: needs exactly one of "network", "bundle" and "script", or "auto"
@@ -841,7 +851,7 @@ spec:
                 properties:
                   encoding:
                     type: string
-                    description: How numbers are written in an update; a job with bf16, int8 or sparse does not start
+                    description: How numbers are written in an update; fp16, bf16 and int8 round
                     default: fp32
                     enum:
                     - fp32
@@ -1213,19 +1223,20 @@ spec:
             == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script == oldSelf.spec.model.script))
             && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial) || self.spec.model.initial
             == oldSelf.spec.model.initial)) && (has(self.spec.model.local) == has(oldSelf.spec.model.local) && (!has(self.spec.model.local)
-            || self.spec.model.local == oldSelf.spec.model.local)))) && (has(self.spec.data) == has(oldSelf.spec.data) &&
-            (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset)
-            || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format) == has(oldSelf.spec.data.format)
-            ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format : !has(self.spec.model.auto)
-            && (has(self.spec.data.format) ? self.spec.data.format == "auto" : oldSelf.spec.data.format == "auto")) && (has(self.spec.data.modalities)
-            == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities
-            : !has(self.spec.model.auto) && (has(self.spec.data.modalities) ? self.spec.data.modalities == ["t1c", "t1n",
-            "t2w", "t2f"] : oldSelf.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"])) && (has(self.spec.data.regions)
-            == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions) || self.spec.data.regions == oldSelf.spec.data.regions))
-            && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern) && (!has(self.spec.data.patientPattern)
-            || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern)) && (has(self.spec.data.validationFraction)
-            == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction) || self.spec.data.validationFraction
-            == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
+            || self.spec.model.local == oldSelf.spec.model.local)) && (has(self.spec.model.trainable) == has(oldSelf.spec.model.trainable)
+            && (!has(self.spec.model.trainable) || self.spec.model.trainable == oldSelf.spec.model.trainable)))) && (has(self.spec.data)
+            == has(oldSelf.spec.data) && (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset)
+            && (!has(self.spec.data.dataset) || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format)
+            == has(oldSelf.spec.data.format) ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format
+            : !has(self.spec.model.auto) && (has(self.spec.data.format) ? self.spec.data.format == "auto" : oldSelf.spec.data.format
+            == "auto")) && (has(self.spec.data.modalities) == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities)
+            || self.spec.data.modalities == oldSelf.spec.data.modalities : !has(self.spec.model.auto) && (has(self.spec.data.modalities)
+            ? self.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"] : oldSelf.spec.data.modalities == ["t1c", "t1n", "t2w",
+            "t2f"])) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions) ||
+            self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
+            && (!has(self.spec.data.patientPattern) || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern))
+            && (has(self.spec.data.validationFraction) == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction)
+            || self.spec.data.validationFraction == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
             ? self.spec.data.validationFraction == 0.2 : oldSelf.spec.data.validationFraction == 0.2)) && (has(self.spec.data.testFraction)
             == has(oldSelf.spec.data.testFraction) && (!has(self.spec.data.testFraction) || self.spec.data.testFraction ==
             oldSelf.spec.data.testFraction)) && (has(self.spec.data.unreadableCases) == has(oldSelf.spec.data.unreadableCases)

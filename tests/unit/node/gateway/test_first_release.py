@@ -174,7 +174,6 @@ async def test_an_update_that_was_filtered_and_charged_leaves_without_a_second_c
 @pytest.mark.parametrize(
     ("change", "message"),
     [
-        ((b"fp32", b"int8"), "int8 is not available in this release; use fp16"),
         ((b'"seed"', b'"novelty"'), "novelty needs a newer release"),
         ((b"FedAvg", b"FedNew"), "aggregation needs a newer release"),
         ((b"}", b""), "damaged"),

@@ -1,0 +1,1 @@
+"""How updates and changes of the global model are written to take few bytes."""

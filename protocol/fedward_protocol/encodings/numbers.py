@@ -1,0 +1,99 @@
+"""Runs of numbers in 32, 16 or 8 bits each.
+
+Decoding is at most one IEEE 754 multiplication, so every machine gets the same bits.
+"""
+
+from __future__ import annotations
+
+from enum import IntEnum
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_protocol.tensors import Values
+
+Bytes = NDArray[np.uint8]
+
+GROUP = 256
+"""Values of int8 that share a scale. An outlier coarsens only its own group; the scales add 1.6 %."""
+
+_LARGEST_INT8 = 127
+_BF16_NAN = 0x7FC0
+
+
+class Precision(IntEnum):
+    """The type of stored numbers; the values are part of the file format."""
+
+    FP32 = 0
+    FP16 = 1
+    BF16 = 2
+    INT8 = 3
+
+    def nbytes(self, count: int) -> int:
+        """Return the length of `count` encoded values."""
+        if self is Precision.INT8:
+            return _scales_nbytes(count) + count
+        return count * (4 if self is Precision.FP32 else 2)
+
+
+def encode(values: Values, precision: Precision) -> Bytes:
+    """Round flat, contiguous values to the nearest. What is not finite, or too large, decodes as not finite."""
+    with np.errstate(all="ignore"):
+        match precision:
+            case Precision.FP32:
+                return values.view(np.uint8)
+            case Precision.FP16:
+                return values.astype("<f2").view(np.uint8)
+            case Precision.BF16:
+                return _to_bf16(values).view(np.uint8)
+            case Precision.INT8:
+                return _to_int8(values)
+
+
+def decode(data: Bytes, precision: Precision, count: int, start: int, stop: int) -> Values:
+    """Return the values start…stop of the `count` that `data` holds."""
+    match precision:
+        case Precision.FP32:
+            return data.view("<f4")[start:stop]
+        case Precision.FP16:
+            return data.view("<f2")[start:stop].astype(np.float32)
+        case Precision.BF16:
+            return from_bf16(data.view("<u2")[start:stop])
+        case Precision.INT8:
+            border = _scales_nbytes(count)
+            return from_int8(data[border:].view(np.int8), data[:border].view("<f4"), GROUP, start, stop)
+
+
+def from_bf16(halves: NDArray[np.uint16]) -> Values:
+    """Widen bfloat16, which is the upper half of a float32."""
+    return (halves.astype(np.uint32) << 16).view(np.float32)
+
+
+def from_int8(integers: NDArray[np.int8], scales: Values, group: int, start: int, stop: int) -> Values:
+    """Return the integers start…stop, each times the scale of its group."""
+    first, skipped = divmod(start, group)
+    factors = np.repeat(scales[first : -(-stop // group)], group)
+    with np.errstate(all="ignore"):
+        return integers[start:stop].astype(np.float32) * factors[skipped : skipped + stop - start]
+
+
+def _scales_nbytes(count: int) -> int:
+    return 4 * -(-count // GROUP)
+
+
+def _to_bf16(values: Values) -> NDArray[np.uint16]:
+    bits = values.view(np.uint32)
+    is_odd = (bits >> 16) & 1  # ties go to the even neighbour
+    halves = ((bits + is_odd + 0x7FFF) >> 16).astype(np.uint16)
+    halves[np.isnan(values)] = _BF16_NAN  # the carry could turn a NaN into zero
+    return halves
+
+
+def _to_int8(values: Values) -> Bytes:
+    groups = np.pad(values, (0, -values.size % GROUP)).reshape(-1, GROUP)
+    scales = np.abs(groups).max(axis=1) / np.float32(_LARGEST_INT8)
+    divisors = np.where(scales == 0, np.float32(1), scales)
+    rounded = np.rint(groups / divisors[:, np.newaxis])
+    # A subnormal scale is so coarse that a quotient can exceed the range.
+    integers = np.clip(rounded, -_LARGEST_INT8, _LARGEST_INT8).astype(np.int8)
+    return np.concatenate([scales.view(np.uint8), integers.reshape(-1)[: values.size].view(np.uint8)])

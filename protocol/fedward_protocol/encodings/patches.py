@@ -1,0 +1,81 @@
+"""Patches: packed files that turn one global model into the next, bit for bit.
+
+An exact patch holds the XOR of the two models. In a job with bf16 or int8 a patch holds their rounded difference, and
+the next model is defined as the result of applying it, at the hub as at the sites.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+
+from fedward_protocol.encodings.packed import BLOCK, PackedFile, write_packed
+from fedward_protocol.encodings.updates import Difference
+from fedward_protocol.files import FileDigest, refusing_when_full, replacing
+from fedward_protocol.plan import Encoding
+from fedward_protocol.tensors import TensorFile, Values, blocks, writing
+
+_SAMPLE = 251
+"""Values of each tensor from which a patch's size is estimated."""
+
+
+def is_rounded(encoding: Encoding) -> bool:
+    """Return whether a job with this encoding rounds the changes of the global model."""
+    return encoding in ("bf16", "int8")
+
+
+def _xor(first: Values, second: Values) -> Values:
+    return (first.view(np.uint32) ^ second.view(np.uint32)).view(np.float32)
+
+
+@dataclass(frozen=True, slots=True)
+class _ChangedBits:
+    after: TensorFile
+    before: TensorFile
+
+    def read(self, name: str, start: int, stop: int) -> Values:
+        return _xor(self.after.read(name, start, stop), self.before.read(name, start, stop))
+
+
+def changed_share(before: TensorFile, after: TensorFile) -> float:
+    """Estimate from a sample which share of the model an exact patch stores; tied tensors count once."""
+    changed = {}
+    for spec in before.layout.specs:
+        stride = spec.size // _SAMPLE | 1  # odd, so that it does not stay in one column
+        sample = _xor(after.read(spec.name)[::stride], before.read(spec.name)[::stride]).view(np.uint32)
+        changed[spec.size, sample.tobytes()] = spec.nbytes * np.count_nonzero(sample) / max(sample.size, 1)
+    return float(sum(changed.values())) / max(sum(spec.nbytes for spec in before.layout.specs), 1)
+
+
+def write_patch(path: Path, before: TensorFile, after: TensorFile, encoding: Encoding) -> FileDigest:
+    """Write the patch between two models of a job with this encoding, durably.
+
+    Raises:
+        RefusedError: STORAGE_FULL.
+    """
+    with refusing_when_full(), replacing(path) as file:
+        if is_rounded(encoding):
+            return write_packed(file, Difference(after, before), before.layout, encoding)
+        return write_packed(file, _ChangedBits(after, before), before.layout, "fp32")
+
+
+def apply_patches(base: Path, patches: Sequence[Path], out: Path, encoding: Encoding) -> FileDigest:
+    """Apply the patches of successive rounds to a model in one pass. The caller compares the result's digest.
+
+    Raises:
+        RefusedError: MALFORMED, WRONG_SHAPE or STORAGE_FULL.
+        OSError: a file cannot be read.
+    """
+    model = TensorFile(base)
+    opened = [PackedFile(path, model.layout) for path in patches]
+    with writing(out, model.layout) as writer, np.errstate(all="ignore"):
+        for block in blocks(model.layout, BLOCK):
+            values = model.read(*block)
+            for patch in opened:
+                change = patch.read(*block)
+                values = values + change if is_rounded(encoding) else _xor(values, change)
+            writer.write(values)
+    return writer.digest()

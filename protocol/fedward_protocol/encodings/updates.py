@@ -1,0 +1,96 @@
+"""Updates in any format: packed, or the safetensors files that earlier releases exchange."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import IO
+
+import numpy as np
+
+from fedward_protocol import tensors
+from fedward_protocol.encodings import first_release, packed
+from fedward_protocol.files import FileDigest
+from fedward_protocol.plan import Encoding, Model
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import BlockSource, Layout, Values
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """The difference of two models; a `BlockSource`."""
+
+    after: BlockSource
+    before: BlockSource
+
+    def read(self, name: str, start: int, stop: int) -> Values:
+        """Return after - before."""
+        return self.after.read(name, start, stop) - self.before.read(name, start, stop)
+
+
+@dataclass(frozen=True, slots=True)
+class Without:
+    """An update with zeros for some tensors, which are never read; a `BlockSource`."""
+
+    source: BlockSource
+    names: Collection[str]
+
+    def read(self, name: str, start: int, stop: int) -> Values:
+        """Return zeros, or the source's elements."""
+        return np.zeros(stop - start, np.float32) if name in self.names else self.source.read(name, start, stop)
+
+
+def frozen_tensors(model: Layout, settings: Model) -> frozenset[str]:
+    """Return the tensors that the plan's `model.trainable` leaves out."""
+    if settings.trainable is None:
+        return frozenset()
+    return frozenset(model.offsets) - _matching(model, settings.trainable)
+
+
+def unshared_tensors(model: Layout, settings: Model) -> frozenset[str]:
+    """Return the frozen and local tensors. They follow from the plan, so leaving them out reveals nothing."""
+    return frozen_tensors(model, settings) | _matching(model, settings.local)
+
+
+def _matching(model: Layout, patterns: Sequence[str]) -> frozenset[str]:
+    return frozenset(spec.name for spec in model.specs if any(fnmatchcase(spec.name, each) for each in patterns))
+
+
+def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: Encoding, *, packs: bool) -> FileDigest:
+    """Write an update; unless it `packs`, as a safetensors file of fp16 or fp32 for an earlier release."""
+    if packs:
+        return packed.write_packed(file, source, model, encoding)
+    return tensors.write_update(file, source, model, "fp16" if encoding == "fp16" else "fp32")
+
+
+def largest_update_nbytes(model: Layout, encoding: Encoding) -> int:
+    """Return how many bytes no update exceeds in a job with this encoding."""
+    earlier = first_release.largest_nbytes(model, encoding) if encoding in first_release.ENCODINGS else 0
+    return max(tensors.largest_update_nbytes(model), packed.largest_nbytes(model), earlier)
+
+
+def open_update(path: Path, model: Layout, encoding: Encoding) -> BlockSource:
+    """Open an update from an untrusted sender in a job with this encoding, and check that it fits the model.
+
+    Raises:
+        RefusedError: TOO_LARGE, MALFORMED or WRONG_SHAPE.
+        OSError: the file cannot be read.
+    """
+    if packed.is_packed(path):
+        return packed.PackedFile(path, model)
+    if first_release.has_encoding(path, encoding):
+        return first_release.FirstReleaseUpdate(path, model, encoding)
+    return tensors.open_update(path, model)
+
+
+def check_finite(update: BlockSource, model: Layout) -> None:
+    """Refuse an update that contains NaN or infinity.
+
+    Raises:
+        RefusedError: NOT_FINITE.
+    """
+    for name, start, stop in tensors.blocks(model, packed.BLOCK):
+        if not np.isfinite(update.read(name, start, stop)).all():
+            raise RefusedError(Reason.NOT_FINITE, f"in tensor {name[:80]!r}")
