@@ -32,6 +32,7 @@ class Exchange:
         self._model = Path(fields["model"])
         self._output = Path(fields["output"])
         self._contributed_round: int = fields.get("contributed_round", 0)
+        self._best_round: int = fields.get("best_round", 0)
         self._anchor: dict[str, Any] = {}
         self.round: int = fields["round"]
         self.trains: bool = fields["trains"]
@@ -69,8 +70,7 @@ class Exchange:
         if local:
             own = self._local_file(self.round)
             write_tensors(own, {name: trained[name] for name in local})
-            for old in self._local_files()[:-1]:  # the last one is needed if this round is repeated
-                old.unlink()
+            self._delete_old_local()
         write_tensors(self._output, {name: (received if name in local else trained)[name] for name in received})
 
     def _report_unchanged(self) -> None:
@@ -82,6 +82,14 @@ class Exchange:
 
     def _stays_local(self, name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])
+
+    def _delete_old_local(self) -> None:
+        """Keep the values that this round started from, in case it is repeated, and those of the best model."""
+        earlier = self._local_files()
+        of_best = max((each for each in earlier if each <= self._local_file(self._best_round)), default=None)
+        for old in earlier[:-1]:
+            if old != of_best:
+                old.unlink()
 
     def _read_local(self) -> Arrays:
         """Return this site's latest own tensors; none before it has trained."""

@@ -221,6 +221,8 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
             train = pb.Train(
                 round=state.round, model=model_ref(latest), evaluate=evaluate, contributed_round=contributed
             )
+            if state.plan.model.local and state.best is not None:
+                train.best_round = state.best.round
             return pb.HubMessage(train=train)
         case Phase.EVALUATING if state.best is not None and site in state.untested_sites:
             return pb.HubMessage(evaluate=_test_instruction(state, site, state.best))

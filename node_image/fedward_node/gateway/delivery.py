@@ -125,8 +125,7 @@ class Deliveries:
         displaced = self._store.surplus(receipt.with_file(MODEL, receipt.model), keep)
         try:
             with refusing_when_full():
-                draft.touch()
-                self._store.check_room(receipt.model.nbytes - draft.stat().st_size, displaced)
+                self._store.check_room(receipt.model.nbytes - _nbytes(draft), displaced)
                 await self._fetch(token, receipt.model, draft)
                 await self._commit("model_received", token, receipt, MODEL, receipt.model)
             _log.info("the job's model is kept", extra={"model": receipt.model.sha256[:12]})
@@ -144,12 +143,12 @@ class Deliveries:
         """Complete the draft; resume for as long as that brings more of it."""
         failures = 0
         gives_up_at = 0.0
-        while (offset := draft.stat().st_size) < model.nbytes:
+        while (offset := _nbytes(draft)) < model.nbytes:
             try:
                 await self._fetch_from(offset, token, model, draft)
                 return
             except RefusedError as refused:
-                if not failures or draft.stat().st_size > offset:
+                if not failures or _nbytes(draft) > offset:
                     gives_up_at = time.monotonic() + PATIENCE_S
                 if refused.reason is not Reason.HUB_UNREACHABLE or time.monotonic() >= gives_up_at:
                     raise
@@ -225,6 +224,10 @@ class Deliveries:
             job = f"{old.job.namespace}/{old.job.name}"
             await self._audit.write("model_removed", token, removed_job=job, digest=old.model.sha256, keep=keep)
             await asyncio.to_thread(self._store.remove, old)
+
+
+def _nbytes(draft: Path) -> int:
+    return draft.stat().st_size if draft.exists() else 0
 
 
 def _kept_file(announced: pb.ModelRef) -> KeptFile:

@@ -19,6 +19,7 @@ from fedward_node.trainer.alone import train_alone
 from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
+from fedward_node.trainer.handover import Handover
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task
 from fedward_node.trainer.session import (
     BACKOFF,
@@ -114,6 +115,7 @@ class Agent:
         self._state = State(assignment.state, assignment.plan)
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
+        self._handover = Handover(gateway, assignment.state, backoff)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._session: Session
@@ -183,10 +185,17 @@ class Agent:
                     continue  # repeated after a reconnection
                 await _cancel(work)
                 current, work = instruction, asyncio.create_task(self._follow(instruction))
-            await asyncio.to_thread(self._evaluations.write_table, current.model.digest)
+            await self._finish(current)
             _log.info("finished")
         finally:
             await _cancel(work, receiving)
+
+    async def _finish(self, finish: pb.Finish) -> None:
+        """Hand over the site's own files while the session is open, which keeps the hub from removing this pod."""
+        digest = finish.model.digest
+        table = await asyncio.to_thread(self._evaluations.write_table, digest)
+        evaluations = {"validation": self._state.evaluation(digest), "test": self._evaluations.test(digest)}
+        await self._handover.run(finish, evaluations, table)
 
     async def _follow(self, instruction: Instruction) -> None:
         """Carry out an instruction; after a full disk again, because the hub does not repeat it."""
@@ -236,7 +245,8 @@ class Agent:
         trained, path = self._state.trained_path, self._state.update_path(instruction.round)
         self._state.forget_update(instruction.round)
         evaluates = instruction.evaluate and known is None
-        task = Task(instruction.round, model, trained, evaluates, self._contributed_round(instruction))
+        contributed = self._contributed_round(instruction)
+        task = Task(instruction.round, model, trained, evaluates, contributed, best_round=instruction.best_round)
         result = await self._run(task)
         if task.evaluates:
             known = await self._store_evaluation(instruction.model, result)

@@ -72,6 +72,7 @@ class Task:
         evaluates: whether to evaluate the model.
         contributed_round: the last aggregated round with an update of this site; 0 if none is known.
         tests: whether to evaluate on the test cases.
+        best_round: of the best model so far, whose local tensors are kept; 0 if it is not known.
     """
 
     round: int
@@ -80,6 +81,7 @@ class Task:
     evaluates: bool
     contributed_round: int = 0
     tests: bool = field(default=False, kw_only=True)
+    best_round: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -343,6 +345,7 @@ class ProgramProcess:
             "trains": trains,
             "evaluates": task.evaluates,
             "contributed_round": task.contributed_round,
+            "best_round": task.best_round,
             "epochs": training.local_epochs if trains and not training.local_steps else 0,
             "steps": training.local_steps or 0 if trains else 0,
             "learning_rate": training.optimizer.rate(max(1, task.round), self._plan.rounds.count),

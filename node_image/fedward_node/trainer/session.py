@@ -148,6 +148,15 @@ class GatewayClient:
         if reply.WhichOneof("body") == "refusal":
             raise rpc.from_message(reply.refusal)
 
+    async def keep_file(self, token: bytes, parts: AsyncIterator[pb.OwnFilePart]) -> None:
+        """Have the gateway keep one of the site's own files with the delivered model.
+
+        Raises:
+            grpc.aio.AioRpcError: it was refused, or the call broke.
+        """
+        stub: FederationAsyncStub = FederationStub(self._channel())
+        await stub.KeepFile(parts, metadata=_metadata(token))
+
     def _channel(self, *, for_session: bool = False) -> grpc.aio.Channel:
         """Return a channel that trusts the current authorities; earlier calls stay on theirs.
 
