@@ -18,6 +18,7 @@ from fedward_operator.hub.status import (
     tracked_condition,
 )
 from fedward_operator.pods import JobView, Problem, diagnose
+from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.reasons import Reason
 
 __all__ = [
@@ -132,7 +133,7 @@ def _waits_for_tracker(seen: Observed, overdue_s: float) -> bool:
 
 
 def _missing_sites(seen: Observed) -> Problem | None:
-    sites = seen.sites or ()
+    sites = training_sites(seen.sites or (), seen.spec.evaluation)
     absent = [site for site in sites if not seen.connected.get(site)]
     quorum = quorum_of(seen.spec.rounds, len(sites))
     if len(sites) - len(absent) >= quorum:

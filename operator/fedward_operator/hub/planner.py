@@ -28,6 +28,7 @@ from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
 from fedward_protocol.configuration import Choice
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import training_sites
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +141,7 @@ class Planner:
         job = FederatedJob(api_version=API_VERSION, kind="FederatedJob", metadata=metadata, spec=spec)
         labels = {site.name: site.labels for site in self._caches.sites.values()}
         try:
-            heartbeats = self._heartbeats(selected_sites(job, labels))
+            heartbeats = self._heartbeats(training_sites(selected_sites(job, labels), spec.evaluation))
             shared = shared_data(spec.data.dataset, heartbeats)
             if spec.model.auto and (missing := shared.missing()):
                 return missing

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
+from fedward_operator.hub import evaluation_rules
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.configuration import Choice, ConfigurationError, configure
 from fedward_protocol.plan import (
@@ -25,6 +26,7 @@ from fedward_protocol.plan import (
     metric_name,
     secure_quorum,
 )
+from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.statistics import Statistics
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
@@ -98,6 +100,7 @@ def configured(
     auto = job.spec.model.auto
     if auto is None:
         return job, ()
+    statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     given = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
     memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     try:
@@ -149,9 +152,11 @@ def resolve(
     if spec.model.auto is not None or rounds.count is None:
         raise UnresolvableError(FieldError(("spec", "model", "auto"), "needs the statistics of the sites' data"))
     names, findings = _select_sites(job, sites)
-    quorum = quorum_of(rounds, len(names))
+    ntraining = len(training_sites(names, spec.evaluation))
+    quorum = quorum_of(rounds, ntraining)
     if not findings:
-        findings = list(_impossible_numbers(job, len(names), quorum))
+        findings = list(_impossible_numbers(job, ntraining, quorum))
+    findings += [FieldError(*each) for each in evaluation_rules.conflicts(spec)]
     if spec.model.config_map is not None and code is None:
         findings.append(FieldError(("spec", "model"), f'the ConfigMap "{spec.model.config_map}" was not found'))
     evaluation = evaluation_of(spec)
@@ -223,6 +228,11 @@ def _select_sites(
     job: FederatedJob, known: Mapping[str, Mapping[str, str]]
 ) -> tuple[tuple[str, ...], list[FieldError]]:
     """Return the selected sites, sorted, and what is wrong with the selection."""
+    names, findings = _match_sites(job, known)
+    return names, findings or [FieldError(*each) for each in evaluation_rules.site_conflicts(job.spec, names)]
+
+
+def _match_sites(job: FederatedJob, known: Mapping[str, Mapping[str, str]]) -> tuple[tuple[str, ...], list[FieldError]]:
     selection = job.spec.sites
     if selection.names is not None:
         missing = [

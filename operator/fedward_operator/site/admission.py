@@ -18,8 +18,8 @@ from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import GpuAllocation, Privacy, Schedule, SitePolicySpec, Volume
 from fedward_operator.site.views import SiteJobView
-from fedward_protocol.job_token import Approval
-from fedward_protocol.plan import Plan
+from fedward_protocol.job_token import Approval, EvaluationLimits
+from fedward_protocol.plan import MOST_METRICS, Plan
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
     if job.image not in (None, installed_image) and not _is_allowed(job.image or "", policy.allowed_images):
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
         yield Rejected("ImageNotAllowed", text)
-    yield from violates_privacy(plan, policy.privacy)
+    yield from violates_privacy(plan, policy.privacy, job.site)
     if plan.evaluation.most_metrics > plan.allowed_metrics:
         text = f"the site reports at most {plan.allowed_metrics} metrics for this job; lower evaluation.maxMetrics"
         yield Rejected("TooManyMetrics", text)
@@ -104,8 +104,18 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
         yield Rejected("StateVolumeRequired", "the site has no volume that keeps the tensors of model.local")
 
 
-def violates_privacy(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
+def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[Rejected]:
     """Yield what a policy's privacy section demands and a plan lacks."""
+    limits = privacy.evaluation or EvaluationLimits()
+    if limits.max_metrics is not None and (plan.evaluation.max_metrics or 0) > max(limits.max_metrics, MOST_METRICS):
+        text = f"the site releases at most {limits.max_metrics} metrics; lower evaluation.maxMetrics"
+        yield Rejected("TooManyMetrics", text)
+    if plan.is_external(site):
+        return  # the other rules are about training, and the gateway lets no update of this site leave
+    if plan.evaluation.train_alone and not limits.train_alone:
+        yield Rejected(
+            "TrainingAloneNotAllowed", "the site does not allow evaluation.trainAlone; remove it from the job"
+        )
     if privacy.patient_budget is not None and plan.training.differential_privacy is None:
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"
         yield Rejected("DifferentialPrivacyRequired", text)

@@ -1,0 +1,38 @@
+"""Settings of a job's evaluation that do not fit its other settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_operator.api.job import FederatedJobSpec
+
+_EXTERNAL = ("spec", "evaluation", "externalSites")
+_ALONE = ("spec", "evaluation", "trainAlone")
+_TEST = ("spec", "data", "testFraction")
+
+Conflict = tuple[tuple[str, ...], str]
+"""A field's path, and what is wrong with it."""
+
+
+def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Conflict]:
+    """Check the external sites against the selected ones."""
+    external = set(spec.evaluation.external_sites or ())
+    if strangers := sorted(external - set(sites)):
+        yield _EXTERNAL, f"names {', '.join(strangers)}; select each external site in spec.sites too"
+    elif external and external == set(sites):
+        yield _EXTERNAL, "leaves no site that trains; to score an existing model only, set rounds.count to 0 instead"
+
+
+def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
+    """Check test split, external sites and training alone against the rest of the job."""
+    fraction = spec.data.test_fraction
+    if spec.evaluation.external_sites and spec.model.local:
+        yield _EXTERNAL, "a site that does not train has no values for model.local; remove one of the two"
+    if fraction and fraction + spec.data.validation_fraction >= 1:
+        yield _TEST, "leaves no training patients beside data.validationFraction; lower one of the two"
+    if fraction and spec.model.bundle:
+        yield _TEST, "a bundle divides its cases itself; test it with evaluation.externalSites instead"
+    if spec.evaluation.train_alone and not fraction:
+        yield _ALONE, "compares the models on test patients; set data.testFraction"
+    if spec.evaluation.train_alone and spec.training.differential_privacy:
+        yield _ALONE, "would release scores of a second model that the job's ε does not cover; leave it out"
