@@ -61,6 +61,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
             budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
             patient_budget=policy.privacy.patient_budget,
             min_cases=policy.privacy.min_cases,
+            evaluation=policy.privacy.evaluation,
             exports=policy.export.metrics,
             bandwidth=policy.bandwidth,
             # The run's folder has the model already, but not the sites' local layers.

@@ -387,7 +387,9 @@ class FederatedJobStatus(Resource):
     participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
     state: CamelCase = Field("Pending", description="Reason of the condition Running")
     metrics: dict[MetricName, float] | None = Field(
-        None, max_length=MOST_JOB_METRICS, description="Means over the cases of all sites, of the last evaluated model"
+        None,
+        max_length=MOST_JOB_METRICS,
+        description="Over the validation cases of all sites, of the last evaluated model",
     )
     score: float | None = Field(None, description="Value of evaluation.metric")
     model: ModelInStatus | None = Field(None, description="Best model, or the last one if evaluation.metric is empty")

@@ -116,9 +116,6 @@ class Privacy(Resource):
         "part. With training.differentialPrivacy these are patients",
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
-    log_cases: int | None = Field(
-        None, ge=0, description="At a job's end the trainer logs so many of the worst cases, with their names"
-    )
 
 
 class Exported(Resource):

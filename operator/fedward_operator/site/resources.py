@@ -127,6 +127,7 @@ def token_secret(
         budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
         patient_budget=policy.privacy.patient_budget,
         min_cases=policy.privacy.min_cases,
+        evaluation=policy.privacy.evaluation,
         exports=policy.export.metrics,
         bandwidth=policy.bandwidth,
         approval=find_approval(owner, job),

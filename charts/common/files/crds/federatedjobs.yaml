@@ -1066,7 +1066,7 @@ spec:
                 pattern: ^[A-Za-z]{1,64}$
               metrics:
                 type: object
-                description: Means over the cases of all sites, of the last evaluated model
+                description: Over the validation cases of all sites, of the last evaluated model
                 maxProperties: 1088
                 additionalProperties:
                   type: number

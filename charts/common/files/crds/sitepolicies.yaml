@@ -556,10 +556,6 @@ spec:
                         type: boolean
                         description: Admit jobs with evaluation.trainAlone
                         default: true
-                  logCases:
-                    type: integer
-                    description: At a job's end the trainer logs so many of the worst cases, with their names
-                    minimum: 0
                   floor:
                     type: array
                     description: 'Deprecated: use requiredFilters'
