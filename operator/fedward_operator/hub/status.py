@@ -25,6 +25,7 @@ from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Stat
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
+from fedward_protocol.plan.evaluation import name_of_mean, training_sites
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.wire import federation_pb2 as pb
@@ -103,7 +104,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "choices": seen.notes.choices or None,
         "metrics": metrics,
-        "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
+        "score": _score(metrics or {}, evaluation_of(seen.spec).metric),
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,
@@ -120,6 +121,10 @@ def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dic
     # Finite sums can add up to infinity, which a status cannot hold.
     names = [name for name, mean in means.items() if math.isfinite(mean)]
     return {name: round(means[name], 6) for name in most_important(names, score, most)}
+
+
+def _score(metrics: Mapping[str, float], metric: str) -> float | None:
+    return metrics.get(metric, metrics.get(name_of_mean(metric)))
 
 
 def _model(progress: pb.JobStatus | None) -> Status | None:
@@ -242,6 +247,8 @@ def _explain(seen: Observed, decision: Decision) -> str:
 def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
     if seen.sites is None:
         return Finding("QuorumMet", None, "Unplanned")
+    training = training_sites(seen.sites, seen.spec.evaluation)
+    sites = [site for site in sites if site["name"] in training]
     quorum, count = quorum_of(seen.spec.rounds, len(sites)), _count(sites, stage)
     if stage is Stage.COMPLETED:
         return Finding("QuorumMet", True, "Completed", f"every round reached its quorum of {quorum}")
