@@ -18,3 +18,9 @@ def test_two_equal_sites_get_the_momentum_that_doubles_their_advance():
 )
 def test_there_is_no_momentum_where_it_is_unwanted_or_harmful(given):
     assert plan_for(site(), site(), effort="quick", **given).aggregation.algorithm == "FedAvg"
+
+
+@pytest.mark.parametrize(("name", "algorithm"), [("percentile", "FedAvgM"), ("svt", "FedAvg")])
+def test_only_filters_that_add_noise_turn_momentum_off(name, algorithm):
+    plan = plan_for(site(), site(), effort="quick", privacy={"filters": [{"name": name}]})
+    assert plan.aggregation.algorithm == algorithm
