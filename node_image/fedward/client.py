@@ -51,7 +51,7 @@ def _first_model(model: Model, current: Job) -> Arrays:
     if current.weights is not None:
         load_into(model, without_wrapper(read_weights(current.weights), arrays_of(model)))
     first = arrays_of(model)
-    check_first(first, current.plan["model"]["local"])
+    check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
     return first
 
 

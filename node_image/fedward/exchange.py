@@ -66,6 +66,7 @@ class Exchange:
                 raise DivergedError(Reason.TRAINING_FAILED, detail)
         if all(np.array_equal(trained[name], received[name]) for name in received):
             self._report_unchanged()
+        self._check_frozen(trained, received)
         local = set(filter(self._stays_local, received))
         if local:
             own = self._local_file(self.round)
@@ -79,6 +80,15 @@ class Exchange:
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         warnings.warn(f"no weight changed in round {self.round}; {UNCHANGED_REMEDY}", stacklevel=4)
         (self._job.state / f"{UNCHANGED}{self.round}").touch()
+
+    def _check_frozen(self, trained: Arrays, received: Arrays) -> None:
+        """Refuse a change that would be dropped without notice."""
+        trainable = self._job.plan["model"].get("trainable", ["*"])
+        for name, values in received.items():
+            may_change = self._stays_local(name) or any(fnmatchcase(name, pattern) for pattern in trainable)
+            if not may_change and not np.array_equal(trained[name], values):
+                detail = f"training changed {name}; add it to model.trainable, or freeze it in the program"
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
 
     def _stays_local(self, name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in self._job.plan["model"]["local"])

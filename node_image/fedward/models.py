@@ -44,8 +44,8 @@ def arrays_of(model: Model) -> Arrays:
     }
 
 
-def check_first(model: Arrays, local: Sequence[str]) -> None:
-    """Check the federation's first model, and that each pattern of `model.local` matches a tensor.
+def check_first(model: Arrays, local: Sequence[str], trainable: Sequence[str] = ()) -> None:
+    """Check the first model, and that each pattern of `model.local` and `model.trainable` matches a tensor.
 
     Raises:
         RefusedError: TRAINING_FAILED.
@@ -54,10 +54,11 @@ def check_first(model: Arrays, local: Sequence[str]) -> None:
         if not np.isfinite(values).all():
             detail = f"{name} has values that are not finite before training; for a constant, use persistent=False"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
-    for pattern in local:
-        if not any(fnmatchcase(name, pattern) for name in model):
-            detail = f"model.local: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."
-            raise RefusedError(Reason.TRAINING_FAILED, detail)
+    for field, patterns in (("local", local), ("trainable", trainable)):
+        for pattern in patterns:
+            if not any(fnmatchcase(name, pattern) for name in model):
+                detail = f"model.{field}: {pattern} matches no tensor; the model has {', '.join(list(model)[:5])}, ..."
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
 
 
 def load_into(model: Model, weights: Mapping[str, NDArray[np.float32]]) -> None:
