@@ -19,7 +19,7 @@ DEFAULT_ROUNDS = 5
 SOURCELESS_NAME = "segmentation"
 
 
-def parse_sites(options: Sequence[str]) -> dict[str, Path]:
+def parse_sites(options: Sequence[str], flag: str = "--site") -> dict[str, Path]:
     """Parse `--site NAME=DIR` options.
 
     Raises:
@@ -30,13 +30,13 @@ def parse_sites(options: Sequence[str]) -> dict[str, Path]:
         name, _, text = option.partition("=")
         folder = Path(text).expanduser()
         if not (name and text):
-            raise InputError(f"--site {option}: must look like --site north=data/north")
+            raise InputError(f"{flag} {option}: must look like {flag} north=data/north")
         if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
-            raise InputError(f"--site {option}: use lower-case letters, digits and hyphens in the name")
+            raise InputError(f"{flag} {option}: use lower-case letters, digits and hyphens in the name")
         if name in folders:
-            raise InputError(f"--site {option}: there is a second site of this name")
+            raise InputError(f"{flag} {option}: there is a second site of this name")
         if not folder.is_dir():
-            raise InputError(f"--site {option}: there is no folder {folder}")
+            raise InputError(f"{flag} {option}: there is no folder {folder}")
         folders[name] = folder.resolve()
     return folders
 

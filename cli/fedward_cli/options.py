@@ -28,6 +28,16 @@ Sites = Annotated[
     list[str] | None,
     typer.Option("--site", metavar="NAME=DIR", help="A site and its data; replaces the sites in the job file."),
 ]
+ExternalSites = Annotated[
+    list[str] | None,
+    typer.Option("--external-site", metavar="NAME=DIR", help="A site that only scores the delivered model."),
+]
+TestFraction = Annotated[
+    float | None, typer.Option(help="Share of each site's patients on which only the delivered model is scored.")
+]
+TrainAlone = Annotated[
+    bool, typer.Option("--train-alone", help="Each site also trains alone, and compares both on its test patients.")
+]
 Rounds = Annotated[int | None, typer.Option(help="Number of rounds; the same as --set rounds.count.")]
 Overrides = Annotated[
     list[str] | None,

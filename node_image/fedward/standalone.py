@@ -12,6 +12,8 @@ from fedward.models import Arrays
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import write_tensors
 
+_TEST = "test"
+
 
 class Standalone:
     """Takes the trainer agent's place. A round's model is the one that the program submitted in the round before."""
@@ -36,11 +38,16 @@ class Standalone:
             self._output.replace(self._model)
         self._title = "last model"
         yield self._fields(count, trains=False)
+        if self._plan.data.test_fraction:
+            self._title = _TEST
+            yield self._fields(count, trains=False) | {"number": count + 2, "tests": True}
 
     def receive(self, text: str) -> None:
         """Print the metrics of a message with a result."""
         if result := json.loads(text).get("submitted"):
             means = [f"{name} {total / count:.4g}" for name, (total, count) in result["metrics"].items() if count]
+            if self._title == _TEST:  # debugging must not reveal the test scores
+                means = [f"{name} submitted" for name in result["metrics"]]
             _print(f"{self._title}: {', '.join(means) or 'no metrics'}")
 
     def _fields(self, round_number: int, *, trains: bool) -> dict[str, Any]:

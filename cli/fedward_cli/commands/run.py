@@ -12,11 +12,21 @@ from fedward_cli.commands.terminal import progress_view, warn
 from fedward_cli.deprecated import local as deprecated
 from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, INTERRUPTED, printable
-from fedward_cli.options import Arguments, Effort, Include, Overrides, Rounds, Sites, Source
+from fedward_cli.options import (
+    Arguments,
+    Effort,
+    ExternalSites,
+    Include,
+    Overrides,
+    Rounds,
+    Sites,
+    Source,
+    TestFraction,
+    TrainAlone,
+)
 
 if TYPE_CHECKING:
     from fedward_cli.job_file import JobFile
-    from fedward_cli.local.request import Request
     from fedward_cli.results import Result
 
 
@@ -45,6 +55,9 @@ def run(
     metrics: deprecated.Metrics = None,
     output: Output = Format.TEXT,
     include: Include = None,
+    external_sites: ExternalSites = None,
+    test_fraction: TestFraction = None,
+    train_alone: TrainAlone = False,
 ) -> None:
     """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
 
@@ -54,7 +67,20 @@ def run(
 
     Ctrl-C stops it; run the same command again to resume. A higher --rounds with the same --out continues a run.
     """
-    request = _request(source, arguments, sites, rounds, overrides, effort, include)
+    from fedward_cli.local.request import Request
+
+    request = Request(
+        source,
+        sites or (),
+        rounds=rounds,
+        overrides=overrides or (),
+        arguments=arguments or (),
+        include=include or (),
+        effort=effort,
+        external_sites=external_sites or (),
+        test_fraction=test_fraction,
+        train_alone=train_alone,
+    )
     if save:
         _save(request.job(), save)
         return
@@ -85,34 +111,35 @@ def plan(
     effort: Effort = None,
     output: Output = Format.TEXT,
     include: Include = None,
+    external_sites: ExternalSites = None,
+    test_fraction: TestFraction = None,
+    train_alone: TrainAlone = False,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
     from fedward_cli.automatic import configure_job
     from fedward_cli.deprecated.documents import of_plan
+    from fedward_cli.local.request import Request
     from fedward_cli.plan import caveats, plan_document
 
-    job = configure_job(_request(source, arguments, sites, rounds, overrides, effort, include).job(), warn)
+    request = Request(
+        source,
+        sites or (),
+        rounds=rounds,
+        overrides=overrides or (),
+        arguments=arguments or (),
+        include=include or (),
+        effort=effort,
+        external_sites=external_sites or (),
+        test_fraction=test_fraction,
+        train_alone=train_alone,
+    )
+    job = configure_job(request.job(), warn)
     if output is not Format.TEXT:
         show(output, of_plan(job))
         return
     typer.echo(plan_document(job), nl=False)
     for line in caveats(job):
         warn(line)
-
-
-def _request(
-    source: Path | None,
-    arguments: list[str] | None,
-    sites: list[str] | None,
-    rounds: int | None,
-    overrides: list[str] | None,
-    effort: str | None,
-    include: list[str] | None,
-) -> Request:
-    from fedward_cli.local.request import Request
-    from fedward_cli.new_job import parse_sites
-
-    return Request(source, parse_sites(sites or ()), rounds, overrides or (), arguments or (), include or (), effort)
 
 
 def _save(job: JobFile, file: Path) -> None:

@@ -22,6 +22,7 @@ from fedward_cli.results import (
     read_closed,
     read_result,
     read_rounds,
+    scores_of,
     write_record,
 )
 from fedward_cli.runs.folder import Folder, has_same_data
@@ -140,6 +141,12 @@ def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
             detail = (
                 f"the run was continued: up to round {done} the {optimizer.schedule} schedule was that of "
                 f"{result.rounds_planned} rounds, so a new run of {plan.rounds.count} rounds gives another model"
+            )
+            yield Problem(reason=CONTINUED, detail=detail, round=done)
+        if any(score.split != "validation" for score in scores_of(result)):
+            detail = (
+                f"the test patients were scored before, after round {done}; if those scores led to more rounds, "
+                "the new ones are optimistic, so report both"
             )
             yield Problem(reason=CONTINUED, detail=detail, round=done)
 

@@ -50,7 +50,7 @@ async def train_baselines(folder: Folder, sites: Mapping[str, Path], train: Trai
 async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], train: Train) -> None:
     """Segment a few validation cases of some sites with the delivered model."""
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
-    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.sites[:_MAX_EXAMPLE_SITES]}
+    outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.training_sites[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}
     threads = max(1, cores() // max(1, len(missing)))
     common = ("examples", "--plan", str(folder.plan), "--model", str(folder.model))

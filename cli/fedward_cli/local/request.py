@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import json
+import os
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -10,20 +12,23 @@ from fedward_cli.automatic import sourceless_spec
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile, load_job
 from fedward_cli.local.numbering import RUNS, is_run_of
-from fedward_cli.new_job import SOURCELESS_NAME
+from fedward_cli.new_job import SOURCELESS_NAME, parse_sites
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What a user asks to run; see `load_job`."""
+    """What a user asks to run. Sites are given as NAME=DIR."""
 
     source: Path | None
-    folders: Mapping[str, Path]
+    sites: Sequence[str]
     rounds: int | None = None
     overrides: Sequence[str] = ()
     arguments: Sequence[str] = ()
     include: Sequence[str] = ()
     effort: str | None = None
+    external_sites: Sequence[str] = ()
+    test_fraction: float | None = None
+    train_alone: bool = False
 
     def job(self, resumed: Path | None = None) -> JobFile:
         """Load the job; one without a source is automatic, unless the run in `resumed` was begun without that.
@@ -31,16 +36,17 @@ class Request:
         Raises:
             InputError: with everything that is wrong.
         """
-        changes = [*([] if self.rounds is None else [f"rounds.count={self.rounds}"]), *self.overrides]
+        folders = self._folders()
+        changes = [*self._shorthands(), *self.overrides]
         spec = None if self.source else sourceless_spec(resumed)
-        job = load_job(self.source, changes, self.folders, self.arguments, spec=spec, include=self.include)
+        job = load_job(self.source, changes, folders, self.arguments, spec=spec, include=self.include)
         if self.effort is None:
             return job
         if job.job.spec.model.auto is None:
             raise InputError(
                 "--effort: applies to a new run without a source, or to a job with model.auto; leave it out"
             )
-        return load_job(self.source, [*changes, f"model.auto.effort={self.effort}"], self.folders, spec=spec)
+        return load_job(self.source, [*changes, f"model.auto.effort={self.effort}"], folders, spec=spec)
 
     def job_to_run(self, out: Path | None) -> JobFile:
         """Load the job of a run in `out`, or in a numbered folder."""
@@ -49,3 +55,29 @@ class Request:
         first = RUNS / SOURCELESS_NAME
         resumed = self.job(first)
         return resumed if is_run_of(first, resumed) else self.job()
+
+    def _folders(self) -> dict[str, Path]:
+        training = parse_sites(self.sites)
+        external = parse_sites(self.external_sites, "--external-site")
+        if external and not training:
+            raise InputError("--external-site: also name the sites that train, with --site NAME=DIR")
+        for name, folder in external.items():
+            if name in training or folder in training.values():
+                raise InputError(f"--external-site {name}: a --site has this name or folder, so it is not external")
+        return training | external
+
+    def _shorthands(self) -> list[str]:
+        """Return the options that stand for a field, in the form of `--set`."""
+        values = {
+            "rounds.count": self.rounds,
+            "data.testFraction": self.test_fraction,
+            "evaluation.trainAlone": self.train_alone or None,
+            "evaluation.externalSites": sorted(each.partition("=")[0] for each in self.external_sites) or None,
+        }
+        return [override(name, value) for name, value in values.items() if value is not None]
+
+
+def override(name: str, value: object) -> str:
+    """Return the `--set` option for a value, which may contain paths and NumPy's numbers."""
+    text = json.dumps(value, default=lambda each: each.tolist() if hasattr(each, "tolist") else os.fspath(each))
+    return f"{name}={text}"

@@ -184,7 +184,8 @@ class _Run:
         else:
             rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
             again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
-            say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(plan.sites)}")
+            names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
+            say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(names)}")
             if self.job.configuration and plan.model.network:
                 patch = " × ".join(map(str, plan.training.patch))
                 chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
@@ -194,7 +195,7 @@ class _Run:
             result = await self._federate()
         if result.state != "Completed":
             return result
-        sites = {site: self.job.data_folder(site) for site in plan.sites}
+        sites = {site: self.job.data_folder(site) for site in plan.training_sites}
         train = extras.trainer(self.folder, self.supervisor, say)
         if plan.model.is_built_in and baselines and not (self.folder.out / BASELINES).exists():
             await extras.train_baselines(self.folder, sites, train, say)
@@ -283,7 +284,7 @@ class _Run:
                 break
         if not aggregator.done():
             left = self._count_sites(tasks)
-            detail = f"{left} of {len(plan.sites)} sites are left, the quorum is {plan.rounds.quorum}"
+            detail = f"{left} of {len(plan.training_sites)} sites are left, the quorum is {plan.rounds.quorum}"
             failure: Problem | None = Problem(reason=Reason.QUORUM_LOST, detail=detail)
         elif aggregator.result() in (COMPLETED, FAILED):
             trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in plan.sites]
@@ -301,7 +302,7 @@ class _Run:
         return failure
 
     def _count_sites(self, tasks: dict[str, _Task]) -> int:
-        """Return how many sites can take part, and report those that no longer can."""
+        """Return how many sites can train, and report those that can no longer take part."""
         plan = self.attempt.plan
         for site in plan.sites:
             trainer, gateway = tasks[f"trainer-{site}"], tasks[f"gateway-{site}"]
@@ -316,7 +317,7 @@ class _Run:
                 if problem.reason == Reason.TRAINING_FAILED and not self.lost:
                     self.view.say(f"the end of its log:\n{self.folder.tail(f'trainer-{site}')}")
                 self.lost[site] = problem
-        return len(plan.sites) - len(self.lost)
+        return len(set(plan.training_sites) - self.lost.keys())
 
     def _failure(self, process: str, site: str | None = None) -> Problem:
         """Return why a process has ended, from its termination log if it wrote one."""

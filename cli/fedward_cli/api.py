@@ -1,0 +1,176 @@
+"""Start local runs and read their results from Python, also in a notebook.
+
+from fedward_cli import api
+
+run = api.run("train.py", sites={"north": "data/north", "south": "data/south"}, rounds=5)
+pandas.DataFrame(run.scores())
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal, TypeAlias, TypedDict
+
+from fedward_cli import summary
+from fedward_cli.errors import InputError
+from fedward_cli.local.numbering import run_folder
+from fedward_cli.local.request import Request, override
+from fedward_cli.local.run import run_local
+from fedward_cli.plan import notes
+from fedward_cli.results import REPORT, RESULT, Result, read_result, read_rounds, scores_of
+from fedward_cli.runs.folder import Folder
+from fedward_cli.view import Lines, View
+
+__all__ = ["InputError", "Measurement", "Run", "RunFailedError", "open_run", "run"]
+
+PathLike: TypeAlias = str | os.PathLike[str]
+
+
+class Measurement(TypedDict):
+    """A site's validation metric of the model after `round` rounds."""
+
+    round: int
+    site: str
+    metric: str
+    value: float
+
+
+@dataclass(frozen=True, slots=True)
+class Run:
+    """The results in a run's folder.
+
+    Attributes:
+        folder: as `--out`.
+        result: its `result.json`, when the run was opened.
+    """
+
+    folder: Path
+    result: Result = field(repr=False)
+
+    @property
+    def model(self) -> Path:
+        """The delivered weights, a safetensors file."""
+        return Folder(self.folder).model
+
+    @property
+    def report(self) -> Path:
+        """The report, an HTML file."""
+        return self.folder / REPORT
+
+    def scores(self) -> list[dict[str, Any]]:
+        """Return the delivered model's scores and intervals, as rows with the fields of `results.Score`."""
+        return [score.model_dump() for score in scores_of(self.result)]
+
+    def history(self) -> list[Measurement]:
+        """Return the validation metrics of all rounds and sites, as rows."""
+        return [
+            Measurement(round=record.evaluated_round, site=record.site, metric=name, value=mean.value)
+            for record in read_rounds(self.folder)
+            for name, mean in record.metrics.items()
+            if mean.value is not None
+        ]
+
+
+class RunFailedError(RuntimeError):
+    """A run has failed; `run` has its results so far."""
+
+    def __init__(self, failed: Run) -> None:
+        super().__init__("\n".join(summary.problems(failed.result, failed.folder)).removeprefix("error: "))
+        self.run = failed
+
+
+def open_run(folder: PathLike) -> Run:
+    """Read the folder of a local run, or one that `fedward report` has fetched.
+
+    Raises:
+        InputError: it contains no run, or is damaged.
+    """
+    path = Path(folder).expanduser().resolve()
+    if not (path / RESULT).is_file():
+        raise InputError(f"{folder}: has no {RESULT}; name the --out folder of a run")
+    return Run(path, read_result(path))
+
+
+def run(
+    source: PathLike | None = None,
+    *,
+    sites: Mapping[str, PathLike] | None = None,
+    external_sites: Mapping[str, PathLike] | None = None,
+    test_fraction: float | None = None,
+    train_alone: bool = False,
+    rounds: int | None = None,
+    out: PathLike | None = None,
+    settings: Mapping[str, object] | None = None,
+    arguments: Sequence[str] = (),
+    include: Sequence[str] = (),
+    effort: Literal["quick", "full"] | None = None,
+    quiet: bool = False,
+) -> Run:
+    """Run a job on this machine like `fedward run`, and return when it has completed.
+
+    Args:
+        source: a training program, a job file or a bundle; None for automatic segmentation.
+        sites: the data folder of each site.
+        external_sites: likewise, of sites that only score the delivered model.
+        test_fraction: share of each site's patients on which only the delivered model is scored.
+        train_alone: whether each site also trains alone, and compares both models on its test patients.
+        rounds: their number; a higher one continues the run in `out`.
+        out: the folder for the results; by default a numbered one in `runs`.
+        settings: fields of the job's spec, such as `{"training.optimizer.lr": 1e-3}`.
+        arguments: of the training program.
+        include: patterns of files that travel with the training program.
+        effort: size and length of automatic training.
+        quiet: print neither progress nor warnings.
+
+    Raises:
+        InputError: the job cannot start.
+        RunFailedError: it has failed.
+        KeyboardInterrupt: after all processes have stopped; the same call resumes the run.
+    """
+    for name, value in (("arguments", arguments), ("include", include)):
+        if isinstance(value, str):
+            raise InputError(f"{name}: takes a list, such as {value.split()}")
+    request = Request(
+        source=None if source is None else Path(source).expanduser(),
+        sites=_site_options(sites),
+        external_sites=_site_options(external_sites),
+        test_fraction=test_fraction,
+        train_alone=train_alone,
+        rounds=rounds,
+        overrides=[override(name, value) for name, value in (settings or {}).items()],
+        arguments=[str(each) for each in arguments],
+        include=include,
+        effort=effort,
+    )
+    chosen = None if out is None else Path(out).expanduser()
+    job = request.job_to_run(chosen)
+    view = View() if quiet else Lines(print)
+    for note in notes(job):
+        view.say(f"note: {note}")
+    with run_folder(job, chosen, view.say) as folder:
+        result = _in_thread(lambda stop: run_local(job, folder, view=view, report=True, stop=stop))
+    finished = Run(folder.resolve(), result)
+    if result.state != "Completed":
+        raise RunFailedError(finished)
+    for line in summary.problems(result, folder):
+        view.say(line)
+    return finished
+
+
+def _site_options(sites: Mapping[str, PathLike] | None) -> list[str]:
+    return [f"{name}={os.fspath(folder)}" for name, folder in (sites or {}).items()]
+
+
+def _in_thread(work: Callable[[threading.Event], Result]) -> Result:
+    """Leave the caller's event loop and signal handlers alone; an interrupt sets the event and waits for the end."""
+    stop = threading.Event()
+    with ThreadPoolExecutor(max_workers=1, thread_name_prefix="fedward") as pool:
+        try:
+            return pool.submit(work, stop).result()
+        finally:
+            stop.set()

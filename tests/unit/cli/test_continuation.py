@@ -1,0 +1,62 @@
+"""Which runs take more rounds."""
+
+import asyncio
+
+import pytest
+from tests.unit.cli.scans import write_site
+
+from fedward_cli.automatic import configure_job
+from fedward_cli.errors import InputError
+from fedward_cli.job_file import load_job
+from fedward_cli.local.continuation import continue_run, longer_plan
+from fedward_cli.local.numbering import run_folder
+from fedward_cli.local.request import Request
+from fedward_cli.results import ROUNDS
+from fedward_cli.runs.folder import Folder, begin
+from fedward_server.journal import Journal
+
+
+def begun(out, job):
+    async def create_journal():
+        async with Journal(folder.aggregator / "journal.db") as journal:
+            await journal.open()
+
+    folder = Folder(out)
+    folder.make()
+    begin(folder, job)
+    asyncio.run(create_journal())
+    (out / ROUNDS).write_text('{"round": 1, "openedAt": 0, "closedAt": 1}\n')
+    return folder
+
+
+@pytest.mark.parametrize(
+    ("setting", "message"),
+    [("training.differentialPrivacy.targetEpsilon=8", "promised ε = 8"), ("activeDeadlineSeconds=600", "have passed")],
+)
+def test_a_limit_of_the_job_is_not_exceeded(documents, tmp_path, setting, message):
+    folder = begun(tmp_path / "out", load_job(documents.path, [setting]))
+    with pytest.raises(InputError, match=message):
+        continue_run(folder, load_job(documents.path, [setting, "rounds.count=4"]), print)
+    assert folder.read_plan().rounds.count == 3
+
+
+@pytest.mark.parametrize("settings", [["rounds.count=2"], ["rounds.count=4", "rounds.quorum=2"]])
+def test_only_more_rounds_continue_a_run(documents, tmp_path, settings):
+    assert longer_plan(begun(tmp_path / "out", documents), load_job(documents.path, settings)) is None
+
+
+def test_an_automatic_run_is_found_again_and_continues_with_its_choices(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_site(tmp_path / "north")
+    job = Request(None, ["north=north"]).job_to_run(None)
+    folder = begun(tmp_path / "runs/segmentation-2", configure_job(job, print))
+    first = folder.read_plan()
+    write_site(tmp_path / "north", spacing=(2, 2, 2))
+    with run_folder(job, None, print) as found:
+        assert found.resolve() == folder.out
+
+    longer = configure_job(Request(None, ["north=north"], rounds=999).job_to_run(found), print, found)
+    continue_run(folder, longer, print)
+
+    plan = begin(folder, longer).plan
+    assert (plan.rounds.count, plan.training, plan.job) == (999, first.training, first.job)
