@@ -136,7 +136,7 @@ class JobFile:
         plan = self.plan()
         for site in plan.sites:
             self.data_folder(site)
-        demands = {site: violates_privacy(plan, self.policies[site].spec.privacy) for site in plan.sites}
+        demands = {site: violates_privacy(plan, self.policies[site].spec.privacy, site) for site in plan.sites}
         if lacks := [f"{self.path}: SitePolicy {site}: {each.message}" for site in demands for each in demands[site]]:
             raise InputError(*lacks)
         return self
