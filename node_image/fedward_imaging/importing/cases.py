@@ -10,7 +10,7 @@ from fedward_imaging.dicom.references import REFERENCED
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import Stack, select_stack
 from fedward_imaging.importing.catalogue import Drawing, Study
-from fedward_imaging.importing.channels import Choice, Scan, choose_scans, is_scan
+from fedward_imaging.importing.channels import Choice, Scan, choose_scans
 from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules, plain
 
@@ -55,7 +55,7 @@ def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
     """Return the series that a drawing references and True, else those in its frame of reference and False."""
     if drawing.references is None:
         return [], False
-    scores = [(drawing.references.match(series), series) for series in study.series if is_scan(series)]
+    scores = [(drawing.references.match(series), series) for series in study.series if series.is_scan]
     best = max((score for score, _ in scores), default=0)
     return [series for score, series in scores if score == best > 0], best == REFERENCED
 

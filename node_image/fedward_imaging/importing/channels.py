@@ -9,7 +9,7 @@ from fedward_imaging.datasets.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.series import Series
-from fedward_imaging.dicom.stacks import NoScanError, Stack, select_stack
+from fedward_imaging.dicom.stacks import Stack, select_stack
 from fedward_imaging.dicom.volumes import Volume, read_volume, resample
 from fedward_imaging.importing.rules import Rules, SeriesRule
 from fedward_imaging.io.grids import distance
@@ -53,15 +53,6 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
     return {name: SeriesRule(modality=(modality,)) for name, modality in modalities.items()}
 
 
-def is_scan(series: Series) -> bool:
-    """Return whether a series can be a channel."""
-    if series.info.kind != "image" or series.is_scout:
-        return False
-    grey_frames = (frame for header in series.headers if header.format.is_grey for frame in header.frames)
-    is_damaged = any(header.damage for header in series.headers)
-    return is_damaged or any(frame.has_position or series.is_radiograph for frame in grey_frames)
-
-
 def choose_scans(study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str] = ()) -> Choice:
     """Find a study's scans: with one channel, each series that fits; with several, at most one.
 
@@ -74,7 +65,7 @@ def choose_scans(study: Sequence[Series], channels: Mapping[str, SeriesRule], dr
     candidates: dict[str, list[Stack]] = {name: [] for name in channels}
     for series in study:
         names = [name for name, rule in channels.items() if rule.accepts(series.info)]
-        if not is_scan(series):
+        if not series.is_scan:
             choice.unused.append((series, _NO_SCAN))
             continue
         if not names:
@@ -82,8 +73,6 @@ def choose_scans(study: Sequence[Series], channels: Mapping[str, SeriesRule], dr
         for name in names:
             try:
                 candidates[name].append(select_stack(series, channels[name].select))
-            except NoScanError:
-                choice.unused.append((series, _NO_SCAN))
             except DicomError as error:
                 choice.failed.append((series, str(error)))
     found = [(name, stack) for name, stacks in candidates.items() for stack in stacks]

@@ -11,7 +11,6 @@ from typing import Any
 from fedward_imaging.dicom.stacks import choices
 from fedward_imaging.importing.cases import drawn_series, plan_study
 from fedward_imaging.importing.catalogue import Study
-from fedward_imaging.importing.channels import is_scan
 from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules, SeriesRule, literal, modality_name
 from fedward_imaging.importing.vocabulary import as_label, is_anatomical, words_of
@@ -49,7 +48,7 @@ def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> I
     for study in studies:
         drawn = {series.key for drawing in study.drawings for series in drawn_series(drawing, study)[0]}
         inventory.structures.update(sorted({name for drawing in study.drawings for name in drawing.names}))
-        for series in filter(is_scan, study.series):
+        for series in (each for each in study.series if each.is_scan):
             kind = inventory.kinds.setdefault((modality_name(series.info.modality), series.info.description), Kind())
             kind.series += 1
             kind.drawn += series.key in drawn
