@@ -127,6 +127,8 @@ class Layout:
         for spec, (_, entry) in zip(specs, entries, strict=True):
             if entry.data_offsets != (end, end + spec.nbytes):
                 raise RefusedError(Reason.MALFORMED, f"tensor {spec.name[:80]!r} overlaps another or has a wrong size")
+            if math.prod(filter(None, spec.shape)) >= 2**60:  # NumPy refuses this even for an empty tensor
+                raise RefusedError(Reason.MALFORMED, f"tensor {spec.name[:80]!r} has an impossible shape")
             end += spec.nbytes
         return cls(specs, header)
 
