@@ -11,11 +11,13 @@ from typing import Any
 
 from pydantic.alias_generators import to_camel
 
+from fedward import tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
 from fedward_cli.local.machine import VISIBLE_GPUS
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
 from fedward_cli.portability import file_notes
+from fedward_cli.traffic import FirstModel, traffic
 from fedward_cli.yaml_text import dump_all
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
@@ -41,8 +43,7 @@ def plan_document(job: JobFile) -> str:
         spec = job.job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
         return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
-    if not _missing_packages(job):
-        create_first_model(plan, job.path)
+    model = None if _missing_packages(job) else create_first_model(plan, job.path)
     exclude = _NOT_FOR_BUNDLES if plan.model.bundle else None
     shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True, exclude=exclude)
     for source in ("script", "bundle"):
@@ -51,6 +52,9 @@ def plan_document(job: JobFile) -> str:
     document: dict[str, Any] = {"plan": shown}
     if job.policies:
         document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
+    if model is not None:
+        required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}
+        document["traffic"] = traffic(plan, model, required)
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
     return dump_all([document])
@@ -108,7 +112,7 @@ def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
         )
 
 
-def create_first_model(plan: Plan, source: Path) -> None:
+def create_first_model(plan: Plan, source: Path) -> FirstModel:
     """Let the training program create the first model, which needs no data.
 
     Raises:
@@ -118,9 +122,12 @@ def create_first_model(plan: Plan, source: Path) -> None:
         plan_file, termination_log = Path(name, "plan.json"), Path(name, "ended")
         plan_file.write_bytes(plan.canonical())
         termination_log.touch()
+        first = Path(name, "first.safetensors")
+        roles = Path(name, "roles.json")
+        variables = {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: "", tensor_roles.VARIABLE: str(roles)}
         done = subprocess.run(  # noqa: S603 - our own program
-            [*TRAINER, "initialise", "--plan", str(plan_file), "--out", str(Path(name, "first.safetensors"))],
-            env=environment(1) | {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: ""},
+            [*TRAINER, "initialise", "--plan", str(plan_file), "--out", str(first)],
+            env=environment(1) | variables,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
@@ -129,6 +136,7 @@ def create_first_model(plan: Plan, source: Path) -> None:
         if done.returncode:
             _, _, detail = termination_log.read_text().partition(": ")
             raise InputError(f"{source}: spec.model: {detail or done.stdout[-2000:]}")
+        return FirstModel.read(first, roles)
 
 
 def site_settings(job: JobFile, plan: Plan, site: str) -> dict[str, Any]:

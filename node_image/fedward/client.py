@@ -16,6 +16,7 @@ from fedward.models import Arrays, Model, arrays_of, check_first, load_into
 from fedward.splits import Split, T, divide, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
+from fedward.tensor_roles import write_roles
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import write_tensors
@@ -41,6 +42,7 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     current = job()
     if current.initial is not None:
         write_tensors(current.initial, _first_model(model, current))
+        write_roles(model)
         sys.exit(0)
     if current.socket is None:
         return _Alone(current, _first_model(model, current), training_cases, validation_cases, skipped_cases)

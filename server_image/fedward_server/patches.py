@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedward_protocol.encodings.patches import apply_patches, changed_share, is_rounded, write_patch
+from fedward_protocol.encodings.patches import MOST_CHANGED, apply_patches, changed_share, is_rounded, write_patch
 from fedward_protocol.files import FileDigest, digest_file, refusing_when_full, sync_directory
 from fedward_protocol.plan import Encoding
 from fedward_protocol.reasons import RefusedError
@@ -16,8 +16,6 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 MOST_PATCHES = 64
 """Rounds that a site can be behind without fetching the whole model. Each adds 75 bytes to an instruction."""
-MOST_CHANGED = 0.8
-"""If a larger share of the model changes, an exact patch is not worth writing."""
 
 _NAME = re.compile(r"(\d+)" + 3 * r"\.([0-9a-f]{64})")
 

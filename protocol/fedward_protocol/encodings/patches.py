@@ -18,6 +18,9 @@ from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
 from fedward_protocol.tensors import TensorFile, Values, blocks, writing
 
+MOST_CHANGED = 0.8
+"""If a larger share of the model changes, an exact patch is not worth writing."""
+
 _SAMPLE = 251
 """Values of each tensor from which a patch's size is estimated."""
 

@@ -1,0 +1,104 @@
+"""Estimate the bytes that a job sends between the hub and its sites."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from rich.filesize import decimal
+
+from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
+from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
+from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
+from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
+from fedward_protocol.tensors import Layout, blocks
+
+Shares = dict[str, float]
+"""The share of each tensor's values that is not zero; tensors of zeros are left out."""
+
+
+@dataclass(frozen=True, slots=True)
+class FirstModel:
+    """A job's tensors, those without gradients, and those that are another name of an earlier one."""
+
+    layout: Layout
+    frozen: frozenset[str] = frozenset()
+    tied: frozenset[str] = frozenset()
+
+    @classmethod
+    def read(cls, model: Path, roles: Path) -> FirstModel:
+        """Read what the training program wrote."""
+        names = json.loads(roles.read_text()) if roles.exists() else {}
+        return cls(Layout.read(model), frozenset(names.get("frozen", ())), frozenset(names.get("tied", ())))
+
+
+def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> dict[str, str]:
+    """Return the section `traffic` of `fedward plan`; `required` are the hospitals' own filters by site."""
+    layout = model.layout
+    chains = [(*plan.privacy.filters, *required.get(site, ())) for site in plan.sites]
+    updates = [_update(plan, model, filters) for filters in chains]
+    noisy = [any(isinstance(each, GaussianNoise | SparseVector) for each in filters) for filters in chains]
+    shared = layout.offsets.keys() - unshared_tensors(layout, plan.model)
+    if plan.aggregation.is_secure:
+        uploads = [sum(layout.spec(name).nbytes for name in shared)] * len(plan.sites)
+    else:
+        encoding = plan.transport.encoding
+        uploads = [_nbytes(model, each, encoding, has_noise=noise) for each, noise in zip(updates, noisy, strict=True)]
+    download = _download(plan, model, updates, has_noise=any(noisy))
+    total = sum(layout.nbytes + plan.rounds.count * (upload + download) for upload in uploads)
+    section = {
+        "firstModel": decimal(layout.nbytes),
+        "uploadPerSiteAndRound": decimal(max(uploads)),
+        "downloadPerSiteAndRound": decimal(download),
+        "wholeJob": decimal(total),
+    }
+    if (undeclared := model.frozen & shared) and (any(noisy) or plan.aggregation.is_secure):
+        effect = "noise changes" if any(noisy) else "secure aggregation sends"
+        section["warning"] = f"{effect} frozen tensors such as {min(undeclared)}; name the others in model.trainable"
+    return section
+
+
+def _update(plan: Plan, model: FirstModel, filters: Sequence[Filter]) -> Shares:
+    """Return what is left of an update after the filters."""
+    sizes = {spec.name: spec.size for spec in model.layout.specs}
+    filtered = sizes.keys() - frozen_tensors(model.layout, plan.model)
+    unshared = unshared_tensors(model.layout, plan.model)
+    shares = dict.fromkeys(filtered - unshared - model.frozen, 1.0)
+    for rule in filters:
+        match rule:
+            case GaussianNoise():
+                shares = dict.fromkeys(filtered, 1.0)
+            case SparseVector():
+                shares = dict.fromkeys(filtered, rule.keep)
+            case Exclude():
+                excluded = {name for name in shares for pattern in rule.tensors if fnmatchcase(name, pattern)}
+                shares = {name: shares[name] for name in shares.keys() - excluded}
+            case Percentile():
+                allowed = rule.keep * sum(sizes[name] for name in filtered)
+                present = sum(share * sizes[name] for name, share in shares.items())
+                if present > allowed:
+                    shares = {name: share * allowed / present for name, share in shares.items()}
+    return {name: shares[name] for name in shares.keys() - unshared}
+
+
+def _download(plan: Plan, model: FirstModel, updates: Sequence[Shares], *, has_noise: bool) -> int:
+    changed = {name: 1.0 for update in updates for name in update}
+    if plan.aggregation.algorithm not in ("FedAvgM", "FedAdam", "FedYogi"):  # momentum moves what ever changed
+        changed = {name: 1 - math.prod(1 - update.get(name, 0.0) for update in updates) for name in changed}
+    encoding = plan.transport.encoding if is_rounded(plan.transport.encoding) else "fp32"
+    patch = _nbytes(model, changed, encoding, has_noise=has_noise)
+    return patch if patch <= MOST_CHANGED * model.layout.nbytes else model.layout.nbytes
+
+
+def _nbytes(model: FirstModel, shares: Shares, encoding: Encoding, *, has_noise: bool) -> int:
+    total = 0
+    for name, start, stop in blocks(model.layout, BLOCK):
+        if has_noise or name not in model.tied:  # each copy gets noise of its own
+            size = stop - start
+            counts = (size, round(size * shares.get(name, 0.0)))
+            total += min(record_nbytes(size, count, precision_of(encoding, name)) for count in counts)
+    return total

@@ -1,0 +1,30 @@
+"""Which of a model's tensors are frozen or tied, for the estimate of `fedward plan`. No transfer depends on it."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+
+from fedward.models import Model, unwrapped
+
+VARIABLE = "FEDWARD_TENSOR_ROLES"
+"""Environment variable that names the file to write."""
+
+
+def write_roles(model: Model) -> None:
+    """Write the names of parameters without gradients, and all names of a tensor but its first, if that is wanted."""
+    if VARIABLE not in os.environ:
+        return
+    module = unwrapped(model)
+    frozen = []
+    if hasattr(module, "named_parameters"):
+        frozen = [name for name, each in module.named_parameters(remove_duplicate=False) if not each.requires_grad]
+    tensors = model if isinstance(model, Mapping) else module.state_dict()
+    first: dict[object, str] = {}
+    for name, each in tensors.items():
+        memory = each.data_ptr() if hasattr(each, "data_ptr") else id(each)
+        first.setdefault((memory, tuple(each.shape)), name)
+    tied = sorted(tensors.keys() - first.values())
+    Path(os.environ[VARIABLE]).write_text(json.dumps({"frozen": frozen, "tied": tied}))
