@@ -36,7 +36,9 @@ class SplitScores:
         self._gains = [each for each in scores if each.statistic == "gain"]
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.metric, result.regions)
-        self.metrics = by_relevance({metric for site, metric, _ in self._scores if site}, chosen[0])
+        self.metrics = by_relevance(
+            {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}, chosen[0]
+        )
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
 

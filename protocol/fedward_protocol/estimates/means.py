@@ -91,7 +91,7 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
         return Estimate(mean)
     if not limits[0] <= mean <= limits[1]:  # such as Dice in per cent
         limits = UNLIMITED
-    if limits == (0, 1) and moments.sum == moments.squares:
+    if limits == (0.0, 1.0) and moments.sum == moments.squares:
         return wilson_interval(mean, count)
     mean_square = moments.squares / count
     variance = mean_square - mean**2

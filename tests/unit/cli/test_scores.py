@@ -1,0 +1,194 @@
+"""From an aggregator's history to result, summary, report, tables, model card and comparison."""
+
+import csv
+import json
+
+import numpy as np
+import pytest
+from scipy.special import expit
+from sklearn.metrics import recall_score, roc_auc_score
+from tests.unit.cli import runs
+from tests.unit.cli.test_report import Page
+from typer.testing import CliRunner
+
+from fedward_cli.errors import InputError
+from fedward_cli.main import app
+from fedward_cli.progress import of_status
+from fedward_cli.report.comparison import compare_runs
+from fedward_cli.report.spreadsheets import write_csv
+from fedward_cli.results import read_result, read_rounds, shown_metric
+from fedward_cli.runs.folder import Folder
+from fedward_cli.runs.outcome import Ending, write_ended_job
+from fedward_cli.summary import achievements, problems
+from fedward_cli.tracking.points import delivered_points, points_of
+from fedward_protocol.estimates.histograms import histograms, protect
+from fedward_protocol.estimates.means import summarise
+from fedward_protocol.plan import Plan
+from fedward_protocol.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+MODEL = pb.ModelRef(round=1, digest=b"\1" * 32)
+
+
+def ended(out, validation, tests=None, digest=MODEL.digest, **settings):
+    """Write the folder of a job whose sites reported this, and return its result."""
+    tests = tests or {}
+    fields = {
+        "job": {"name": "study", "namespace": "research", "uid": "00000000-0000-4000-8000-000000000000"},
+        "federation": "fedward.test",
+        "sites": sorted({*validation, *tests}),
+        "rounds": {"count": 1, "quorum": 1, "deadlineS": 60, "graceS": 1},
+        "model": {"script": {"files": {"train.py": "pass"}}},
+        "data": {"dataset": "scans", "testFraction": 0.2 if tests else None},
+    }
+    folder = Folder(out)
+    folder.make()
+    folder.plan.write_bytes(Plan.model_validate(fields | settings).canonical())
+    history = [pb.Observation(status=pb.JobStatus(state="Completed", best=MODEL))]
+    for site, report in validation.items():
+        history.append(pb.Observation(site_round=pb.SiteRound(round=1, site=site, evaluated_round=1, report=report)))
+    for site, report in tests.items():
+        history.append(pb.Observation(site_test=pb.SiteTest(site=site, evaluation={"model_digest": digest, **report})))
+    write_ended_job(folder, 1, runs.STARTED, Ending("Completed", runs.STARTED), history, None)
+    return read_result(out)
+
+
+def plain(**values):
+    return {"metrics": {name: pb.MeanMetric(sum=value, count=1) for name, value in values.items()}}
+
+
+def per_case(gains=None, **values):
+    moments = {name: summarise(each) for name, each in values.items()}
+    summaries = Summaries(moments, gains={} if gains is None else {"dice": summarise(gains)})
+    metrics = {name: pb.MeanMetric(sum=each.sum, count=each.cases) for name, each in moments.items()}
+    return {"metrics": metrics, "summaries": summaries.message()}
+
+
+def classified(labels, scores, min_cases=1):
+    released = {name: protect(each, min_cases) for name, each in histograms(scores, labels).items()}
+    return {"summaries": Summaries(histograms=released).message()}
+
+
+def predictions(positives, negatives, shift):
+    labels = np.arange(positives + negatives) < positives
+    return labels, expit(np.random.default_rng(positives).normal(size=len(labels)) + labels + shift)
+
+
+def texts(out):
+    """Return summary, report and model card."""
+    summary = " ".join([*achievements(read_result(out), out), *problems(read_result(out), out)])
+    card = (out / "model-card.md").read_text().replace("|", " ")
+    return " ".join(summary.split()), Page(out).text, " ".join(card.split())
+
+
+def read_csv(path):
+    return list(csv.DictReader(path.read_text("utf-8-sig").splitlines()))
+
+
+def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
+    splits = {
+        "validation": {"north": predictions(20, 60, 1), "south": predictions(14, 6, -1)},
+        "test": {"north": predictions(21, 0, 0), "south": predictions(0, 30, 0)},
+        "external": {"east": predictions(9, 30, 0)},
+    }
+    validation, test, external = ({site: classified(*own) for site, own in each.items()} for each in splits.values())
+
+    result = ended(tmp_path, validation, test | external, evaluation={"externalSites": ["east"]})
+
+    rows = {(row["split"], row["site"], row["metric"]): row for row in read_csv(tmp_path / "tables/scores.csv")}
+    tracked = {point.key: point.value for point in delivered_points(result, 0)}
+    tracked["validation_auc"] = next(each.value for each in points_of(read_rounds(tmp_path), None, ""))
+    shown = texts(tmp_path)
+    for split, sites in splits.items():
+        labels, scores = np.hstack(list(sites.values()))
+        value, low, high = (float(rows[split, "", "auc"][column]) for column in ("value", "low", "high"))
+        assert value == tracked[f"{split}_auc"] == pytest.approx(roc_auc_score(labels, scores), abs=1e-3)
+        assert float(rows[split, "", "sensitivity"]["value"]) == pytest.approx(recall_score(labels, scores > 0.5))
+        for text in shown:
+            assert f"AUC {value:.3f} ({low:.3f} to {high:.3f}) pooled over {len(labels)} cases" in text
+    assert result.metrics == {"auc": tracked["validation_auc"]}
+    assert {row["split"] for row in read_csv(tmp_path / "tables/roc.csv")} == set(splits)
+    assert not result.problems
+
+
+@pytest.mark.parametrize("name", ["auc", "val_AUROC"])
+def test_a_mean_of_aucs_is_never_called_the_auc(tmp_path, name):
+    result = ended(tmp_path, {"north": plain(**{name: 0.73}), "south": plain(**{name: 0.56})})
+
+    assert result.metrics == {f"{name}_mean_of_sites": pytest.approx(0.645)}
+    points = points_of(read_rounds(tmp_path), None, name) + delivered_points(result, 0)
+    assert all("mean_of_sites" in point.name for point in points if point.site is None)
+    live = of_status(Folder(tmp_path).read_plan(), pb.JobStatus(metrics=result.metrics))
+    assert {live.metric: live.value} == result.metrics
+    for text in texts(tmp_path):
+        assert "is not the AUC of all cases" in text
+
+
+def test_a_plain_script_gets_all_its_metrics_and_nothing_that_does_not_apply(tmp_path):
+    ended(tmp_path, dict.fromkeys(("north", "south"), plain(epoch=0, eval_loss=0.4, kappa=0.7)))
+    for text in texts(tmp_path):
+        assert "north unknown 0.400 0.700 0.000" in text
+        assert not [word for word in ("tumour", "HD95", "untrained", "0 held-out", "2 cases") if word in text]
+    assert shown_metric("", ["dice_loss", "epoch", "val_accuracy", "val_mean_dice"]) == "val_mean_dice"
+
+
+def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
+    tests = {
+        "north": per_case(dice=[0.7, 0.8, 0.9], gains=[0.09, 0.1, 0.11]),
+        "south": per_case(dice=[0.5, 0.6, 0.6, 0.7], gains=[-0.1, 0, 0, 0.1]),
+        "west": per_case(dice=[0.4, 0.5, 0.6], gains=[-0.19, -0.2, -0.21]),
+    }
+    ended(tmp_path, dict.fromkeys(tests, plain(dice=0.9)), tests, evaluation={"trainAlone": True})
+    for text in texts(tmp_path):
+        assert "north 3 0.700 0.800 +0.100 (+0.075 to +0.125) better" in text
+        assert "(-0.130 to +0.130) not clearly different" in text
+        assert "(-0.225 to -0.175) worse" in text
+        assert "all sites 10 0.660 0.630 -0.030" in text
+
+
+def test_sites_that_a_figure_leaves_out_are_named(tmp_path):
+    tests = {"north": classified(*predictions(9, 9, 0), 5), "south": classified(*predictions(2, 9, 0), 5), "west": {}}
+    ended(tmp_path, dict.fromkeys((*tests, "east"), plain(loss=1)), tests)
+    for text in texts(tmp_path):
+        assert "leave out south: the positive or the negative patients are fewer than minCases" in text
+        assert "leaves out west: there is no test patient" in text
+        assert "leaves out east: no result arrived" in text
+
+
+def test_the_test_of_another_model_is_not_shown(tmp_path):
+    result = ended(tmp_path, {"north": plain(dice=0.9)}, {"north": plain(dice=0.1)}, digest=b"\2" * 32)
+    assert {score.split for score in result.scores} == {"validation"}
+
+
+def test_a_site_without_sums_stays_in_the_mean(tmp_path):
+    overall = ended(tmp_path, {"new": per_case(dice=[0.7, 0.8, 0.9]), "old": plain(dice=0.4)}).scores[0]
+    assert (overall.statistic, overall.value, overall.low) == ("mean of sites", pytest.approx(0.6), None)
+
+
+def test_text_stays_text_in_a_spreadsheet(tmp_path):
+    risky = ["=1+1", " =A1", "@SUM(A1)", "-x", "007", "1e5", "3-4", "mar-1", "SEPT2", "true"]
+    harmless = ["north", "3", "3t", "marburg-1", 'Hüfte, "links"', -0.25]
+    write_csv(tmp_path / "t.csv", ["cell"], [[each] for each in risky + harmless])
+    assert [row["cell"] for row in read_csv(tmp_path / "t.csv")] == [*(f"'{x}" for x in risky), *map(str, harmless)]
+
+
+def test_runs_are_compared(tmp_path):
+    first, second = tmp_path / "a/run", tmp_path / "b/run"
+    ended(first, {"north": per_case(dice=[0.79, 0.8, 0.81])})
+    ended(second, {"north": per_case(dice=[0.69, 0.7, 0.71])}, seed=4)
+    old = runs.write(tmp_path / "old", runs.result())
+    arguments = ["report", str(first), str(second), str(old), "--out", str(tmp_path)]
+
+    text = " ".join(CliRunner().invoke(app, arguments, catch_exceptions=False).stdout.split())
+
+    assert "a/run b/run" in text
+    assert "validation Dice 0.800 (0.775 to 0.825) 0.700 (0.675 to 0.725) –" in text
+    assert "seed 0 4 unknown" in text
+    assert "different sites or numbers of cases" in text
+    assert "0.775 to 0.825" in (tmp_path / "comparison.html").read_text()
+    assert len({row["run"] for row in read_csv(tmp_path / "comparison.csv")}) == 3
+    document = json.loads(CliRunner().invoke(app, [*arguments, "--output", "json"]).stdout)
+    assert document["scores"]["b/run"][0]["value"] == pytest.approx(0.7)
+    for other, message in ((first, "given twice"), (tmp_path, "has no result.json")):
+        with pytest.raises(InputError, match=message):
+            compare_runs([first, other])

@@ -1,0 +1,29 @@
+"""Surface Dice against MONAI's."""
+
+import numpy as np
+import pytest
+import torch
+from monai.metrics import compute_surface_dice
+from scipy.ndimage import gaussian_filter
+
+from fedward_imaging.evaluation.scores import score_regions, surface_dice
+
+
+@pytest.mark.filterwarnings("ignore::FutureWarning")
+@pytest.mark.parametrize("tolerance", [1.0, 2.2])
+@pytest.mark.parametrize(("shape", "spacing"), [((24, 20, 12), (0.7, 1.0, 2.5)), ((40, 30), (0.6, 1.0))])
+def test_surface_dice_is_monais(shape, spacing, tolerance):
+    one, other = (gaussian_filter(noise, 2) for noise in np.random.default_rng(0).normal(size=(2, *shape)))
+    masks = (one > 0, one + other > 0.02)
+    tensors = (torch.from_numpy(mask)[None, None] for mask in masks)
+    expected = compute_surface_dice(*tensors, [tolerance], include_background=True, spacing=spacing).item()
+
+    found = score_regions(["organ"], [("organ", *np.atleast_3d(*masks))], (*spacing, 1)[:3], tolerance_mm=tolerance)
+
+    assert found["surface_dice"] == found["surface_dice_organ"] == pytest.approx(expected)
+
+
+def test_a_missed_region_and_a_rounded_spacing():
+    cube = np.pad(np.ones((4, 4, 4), bool), 2)
+    assert surface_dice(cube, np.zeros_like(cube), (1, 1, 1), 1) == 0
+    assert surface_dice(cube, np.roll(cube, 1, 0), (1.0000001, 1, 1), 1) == 1
