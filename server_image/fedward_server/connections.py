@@ -35,6 +35,8 @@ class Connection:
     session: Session | None = None
     bytes_up: int = 0
     bytes_down: int = 0
+    fetched: dict[bytes, int] = field(default_factory=dict)
+    """The lengths of the models and patches requested since the last update or evaluation, by digest."""
     refusals: int = 0
     attaches: int = 0
     losses: int = 0

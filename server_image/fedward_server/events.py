@@ -142,6 +142,8 @@ class UpdateArrived(Event):
     report: Report
     release: Release | None
     submit_seconds: float
+    nbytes_down: int = Field(0, exclude_if=lambda value: not value)
+    """Of the files that the site fetched for this; 0 stands for one whole model."""
 
 
 class RoundClosed(Event):
@@ -173,6 +175,8 @@ class SiteEvaluated(Event):
     round: int
     metrics: Mapping[str, Mean]
     seconds: float
+    nbytes_down: int = Field(0, exclude_if=lambda value: not value)
+    """Of the files that the site fetched for this; 0 stands for one whole model."""
     summaries: bytes = Field(b"", exclude_if=lambda value: not value)
     """A serialised `Summaries` message."""
 

@@ -107,6 +107,8 @@ class Job:
             event = make_event(self.state, self.clock.now())
             if event is None:
                 return
+            if isinstance(event, (events.UpdateArrived, events.SiteEvaluated)):
+                event = event.model_copy(update={"nbytes_down": self._take_fetched(event.site)})
             await self.journal.append(event)
             self.metrics.storage_full.set(0)
             before, self.state = self.state, apply(self.state, event)
@@ -115,6 +117,13 @@ class Job:
         if not isinstance(event, (events.SiteJoined, events.MaskingPosted, events.MaskingStepClosed)):
             log.info(event.kind, extra=_log_fields(event))
         self.changes.notify(event.site if isinstance(event, _OF_ONE_SITE) else None)
+
+    def _take_fetched(self, site: str) -> int:
+        """Return the bytes that a site has fetched since the last call; 0 for one whole model."""
+        fetched = self.connections.of(site).fetched
+        nbytes = sum(fetched.values())
+        fetched.clear()
+        return 0 if self.state.latest and nbytes == self.state.latest.nbytes else nbytes
 
     async def run(self, initial: Path) -> None:
         """Move the job on until it is over; `initial` is where the initial model appears."""

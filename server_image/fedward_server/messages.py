@@ -384,6 +384,7 @@ def _part(arrival: events.UpdateArrived, share: float) -> pb.Observation:
             report=report_message(arrival.report),
             release=release_message(arrival.release),
             nbytes=arrival.nbytes,
+            nbytes_down=arrival.nbytes_down,
             received_at=arrival.at,
             submit_seconds=arrival.submit_seconds,
             evaluated_round=arrival.round - 1,
@@ -404,5 +405,6 @@ def _evaluation(event: events.SiteEvaluated) -> pb.Observation:
             report=report,
             received_at=event.at,
             evaluated_round=event.round,
+            nbytes_down=event.nbytes_down,
         )
     )

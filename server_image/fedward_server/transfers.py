@@ -67,7 +67,9 @@ class Transfers:
         async with refusing(job, "FetchModel", site, context):
             if (peer := peer_identity(context)) != hub_identity(job):
                 check_site(peer, peer.name, job.state)
-            path = self._find_model(request)
+            path, nbytes = self._find_model(request)
+        if site and not request.header_only:
+            job.connections.of(site).fetched[request.digest] = nbytes
         wants_zstd = job.plan.transport.compression == "zstd" and "zstd" in request.accept_compression
         compression: Compression = "zstd" if wants_zstd else "none"
         is_delivery = job.state.phase is Phase.COMPLETED
@@ -95,8 +97,8 @@ class Transfers:
         if is_delivered:
             self._job.changes.notify(site)
 
-    def _find_model(self, request: pb.FetchModelRequest) -> Path:
-        """Return the file of a model or a patch."""
+    def _find_model(self, request: pb.FetchModelRequest) -> tuple[Path, int]:
+        """Return the file and the length of a model or a patch."""
         job = self._job
         check_job(request.job, job.state)
         models = {model.digest: (job.models.path(model.round), model.nbytes) for model in job.state.kept_models}
@@ -106,7 +108,7 @@ class Transfers:
         path, nbytes = found
         if request.offset > nbytes:
             raise RefusedError(Reason.WRONG_OFFSET, f"{request.offset} of {nbytes} bytes")
-        return path
+        return path, nbytes
 
     async def _transfer(self, call: str, answers: AsyncGenerator[Any], context: Context) -> None:
         """Send the answers until there are no more, or the site is dismissed, however long it does not read."""

@@ -207,7 +207,7 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
         train_loss=report.train_loss if part.samples and abs(report.train_loss) <= LARGEST else None,
         steps=report.steps,
         nbytes_up=part.nbytes,
-        nbytes_down=status.latest.nbytes,  # a site fetches one model a round, all of the same size
+        nbytes_down=part.nbytes_down or status.latest.nbytes,
         seconds=Seconds(
             fetch=_within(report.fetch_seconds, LONGEST_S),
             evaluate=_within(report.evaluate_seconds, LONGEST_S),

@@ -106,7 +106,7 @@ class GatewayClient:
             grpc.aio.AioRpcError: the call broke.
             OSError: the disk is full or broken.
         """
-        if path in self._verified:
+        if path in self._verified and path.exists():  # noqa: ASYNC240 - takes no time
             return
         part = _reopen(path)
         hashed = await self._digest_so_far(part)

@@ -1689,6 +1689,7 @@ class SiteRound(_message.Message):
     RECEIVED_AT_FIELD_NUMBER: _builtins.int
     SUBMIT_SECONDS_FIELD_NUMBER: _builtins.int
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
+    NBYTES_DOWN_FIELD_NUMBER: _builtins.int
     round: _builtins.int
     site: _builtins.str
     samples: _builtins.int
@@ -1699,6 +1700,8 @@ class SiteRound(_message.Message):
     submit_seconds: _builtins.float
     evaluated_round: _builtins.int
     """the round of the model that report.metrics describe"""
+    nbytes_down: _builtins.int
+    """of the models and patches that it fetched for this; 0 stands for one whole model"""
     @_builtins.property
     def report(self) -> Global___UpdateReport:
         """metrics are those of the model of round - 1, which the site received"""
@@ -1718,10 +1721,11 @@ class SiteRound(_message.Message):
         received_at: _builtins.float = ...,
         submit_seconds: _builtins.float = ...,
         evaluated_round: _builtins.int = ...,
+        nbytes_down: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["release", b"release", "report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluated_round", b"evaluated_round", "nbytes", b"nbytes", "received_at", b"received_at", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site", "submit_seconds", b"submit_seconds", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["evaluated_round", b"evaluated_round", "nbytes", b"nbytes", "nbytes_down", b"nbytes_down", "received_at", b"received_at", "release", b"release", "report", b"report", "round", b"round", "samples", b"samples", "site", b"site", "submit_seconds", b"submit_seconds", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
