@@ -1,0 +1,14 @@
+"""A training program whose model is a tally: in each round, each site adds 1 to a cell of its own."""
+
+import numpy as np
+
+import fedward
+
+plan = fedward.job().plan
+model = {"tally": np.zeros((plan["rounds"]["count"], len(plan["sites"])), np.float32)}
+federation = fedward.connect(model, training_cases=4, validation_cases=2)
+for task in federation:
+    task.load(model)
+    if task.trains:
+        model["tally"][task.round - 1, plan["sites"].index(federation.site)] += 1
+    task.submit(model, 4, {"total": float(model["tally"].sum())})
