@@ -29,7 +29,7 @@ RESEARCH = "research"
 GPU = "nvidia.com/gpu"
 
 _AT_HUB = ("operator", "aggregator", "gateway", "trainer", "ingress-proxy", "tracker", "prometheus")
-_AT_HOSPITAL = ("operator", "gateway", "trainer")
+_AT_HOSPITAL = ("operator", "gateway", "trainer", "cli")
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,31 +1,98 @@
-"""An automatic job on real nodes."""
+"""An automatic job on real nodes: from a hospital's DICOM export to a prediction with its own copy of the model."""
 
 from __future__ import annotations
 
+import hashlib
 import json
+from functools import partial
 
 import pytest
 import yaml
-from hack.federation.installation import RESEARCH, ROOT, ended, policy
+from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
 from hack.kube.waiting import wait_until
+from tests.e2e import liver_scans
 
 from fedward_operator.conditions import find
 
 pytestmark = pytest.mark.e2e
 
-SITES = ["south", "west"]
+CLAIMS = {"south": ("dicom-export", "liver-scans"), "west": ("liver-scans",)}
+"""South starts from DICOM, west from NIfTI. The names are those of examples/import-job.yaml."""
+LIVER = {"name": "liver", "volume": {"persistentVolumeClaim": {"claimName": "liver-scans"}}, "share": "statistics"}
+IMPORT = ROOT / "examples/import-job.yaml"
 
 
-def test_an_automatic_job_completes_once_the_hospitals_share_statistics(federation):
+@pytest.fixture
+def hospitals(federation):
+    """South and west with empty claims. Afterwards they have only their earlier data set."""
+    sites = [federation.sites[name] for name in CLAIMS]
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "100Mi"}}}
+    for site in sites:
+        for name in CLAIMS[site.name]:
+            claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+            kubectl(site, "apply", "-f", "-", manifest=claim)
+    yield sites
+    federation.hub.kubectl("delete", "fjob", "automatic", "-n", RESEARCH, "--ignore-not-found")
+    kubectl(federation.sites["south"], "delete", "-f", str(IMPORT), "--ignore-not-found", "--wait=false")
+    for site in sites:
+        federation.upgrade_site(site.name, *offering(site), "--set", "policy.keepCaseScores=false")
+        kubectl(site, "delete", "pvc", *CLAIMS[site.name], "--wait=false")
+
+
+def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(federation, hospitals, tmp_path):
+    south, west = hospitals
+    liver_scans.write_export(bound_volume(south, "dicom-export"))
+    import_dicom(south)
+    liver_scans.write_nifti(bound_volume(west, "liver-scans"))
+
+    digest = train_once_statistics_are_shared(federation, hospitals)
+    federation.hub.kubectl("delete", "fjob", "automatic", "-n", RESEARCH)
+    wait_until("the job is gone at south", lambda: "automatic" not in kubectl(south, "get", "sjob,pods", "-o", "name"))
+
+    for site in hospitals:
+        assert digest[:12] in federation.fedward(site.cluster, "models", "-n", site.namespace)
+        assert digest in received_digests(site)
+    fedward = partial(federation.fedward, south.cluster)
+    model = tmp_path / "model"
+    fedward("models", "get", "automatic", "-n", south.namespace, "--out", str(model))
+    assert hashlib.sha256((model / "model.safetensors").read_bytes()).hexdigest() == digest
+    own = json.loads((model / "scores.json").read_text())["validation"]["dice"]
+    assert own["count"] == (model / "cases.csv").read_text("utf-8").count(",validation,") > 0
+    liver_scans.check_prediction(fedward, model, digest, tmp_path)
+
+
+def import_dicom(site):
+    """Run the example's Job as it is, apart from the image's registry."""
+    documents = list(yaml.safe_load_all(IMPORT.read_text()))
+    (job,) = (each for each in documents if each["kind"] == "Job")
+    gateway_image = pods(site.cluster, site.namespace, "gateway")[0]["spec"]["containers"][0]["image"]
+    job["spec"]["template"]["spec"]["containers"][0]["image"] = gateway_image.replace("fedward-gateway", "fedward-cli")
+    kubectl(site, "apply", "-f", "-", manifest={"apiVersion": "v1", "kind": "List", "items": documents})
+
+    def statuses():
+        found = kubectl(site, "get", "pods", "-l", "app.kubernetes.io/name=dicom-import", "-o", "json")
+        return {pod["status"]["phase"]: pod["status"] for pod in json.loads(found)["items"]}
+
+    phases = wait_until("the import has ended", statuses, is_it=lambda seen: seen.keys() & {"Succeeded", "Failed"})
+    assert "Succeeded" in phases, kubectl(site, "logs", "job/dicom-import")
+    assert len(list(bound_volume(site, "liver-scans").glob("labelsTr/*.nii.gz"))) == liver_scans.PATIENTS
+
+
+def train_once_statistics_are_shared(federation, hospitals):
+    """Run the automatic job, and return the SHA-256 of its model."""
     job = yaml.safe_load((ROOT / "examples/automatic.yaml").read_text())
-    job["spec"] |= {"sites": {"names": SITES}, "rounds": {"count": 1}, "training": {"localSteps": 2, "batchSize": 1}}
+    job["spec"] |= {
+        "sites": {"names": [site.name for site in hospitals]},
+        "data": {"dataset": "liver"},
+        "rounds": {"count": 1},
+        "training": {"localSteps": 40, "batchSize": 1},
+    }
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
     waiting = wait_until("a verdict", lambda: find(federation.status("automatic").get("conditions", ()), "Admitted"))
     assert waiting["reason"] == "StatisticsMissing"
 
-    for name in SITES:
-        datasets = [each | {"share": "statistics"} for each in policy(federation.sites[name])["datasets"]]
-        federation.upgrade_site(name, "--set-json", f"policy.datasets={json.dumps(datasets)}")
+    for site in hospitals:
+        federation.upgrade_site(site.name, *offering(site, LIVER), "--set", "policy.keepCaseScores=true")
     status = federation.wait_for_end("automatic")
 
     assert ended(status) == "Completed", status
@@ -34,4 +101,25 @@ def test_an_automatic_job_completes_once_the_hospitals_share_statistics(federati
     chosen = {each["field"] for each in status["choices"]}
     assert "training.patch" in chosen
     assert "training.batchSize" not in chosen
-    federation.hub.kubectl("delete", "fjob", "automatic", "-n", RESEARCH)
+    return status["model"]["sha256"]
+
+
+def kubectl(site, *arguments, manifest=None):
+    return site.cluster.kubectl(*arguments, "-n", site.namespace, manifest=manifest)
+
+
+def offering(site, *more):
+    """Return Helm's option for a site's usual data sets and these."""
+    return "--set-json", f"policy.datasets={json.dumps([*policy(site)['datasets'], *more])}"
+
+
+def bound_volume(site, claim):
+    wait_until(f"{claim} is bound", lambda: kubectl(site, "get", "pvc", claim, "-o", "jsonpath={.spec.volumeName}"))
+    return volume(site.cluster, site.namespace, claim)
+
+
+def received_digests(site):
+    """Return the models whose receipt is in a site's audit log."""
+    files = volume(site.cluster, site.namespace, "fedward-gateway-audit").glob("*.jsonl")
+    records = [json.loads(line) for file in files for line in file.read_text().splitlines()]
+    return [each["facts"]["digest"] for each in records if each["event"] == "model_received"]
