@@ -81,6 +81,8 @@ docs: setup     ## build the documentation into out/site
 
 bench: setup    ## measure the ratios of docs/benchmarks.md on this machine
 	@$(BIN)/python -m bench
+soak: setup     ## 1,000 rounds with kills, cut links, full disks and renewals (Linux); options in SOAK="--seed 1"
+	@unshare --map-root-user --mount $(BIN)/python -m tests.soak $(SOAK)
 
 crds metrics reference wire: setup ## generate custom resource definitions, docs/metrics.md, docs/reference or the gRPC stubs from their sources
 	@$(BIN)/python scripts/generate.py $@

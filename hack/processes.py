@@ -123,6 +123,15 @@ def _kill(process: subprocess.Popen[bytes]) -> None:
         process.wait()
 
 
+def children(pid: int) -> list[int]:
+    """Return the processes that any thread of a process has started."""
+    found = []
+    with suppress(OSError):
+        for listed in Path(f"/proc/{pid}/task").glob("*/children"):
+            found += map(int, listed.read_text().split())
+    return found
+
+
 def anonymous_memory(pid: int) -> int:
     """Return the resident bytes of a process that no file backs; 0 once it has ended."""
     with suppress(OSError, IndexError):

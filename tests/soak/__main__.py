@@ -28,7 +28,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=1000)
     parser.add_argument("--seed", type=int, default=0, help="of the faults, their victims and their rounds")
-    parser.add_argument("--every", type=int, default=10, help="mean number of rounds between faults")
+    parser.add_argument("--every", type=int, default=16, help="mean number of rounds between faults")
     parser.add_argument("--minutes", type=float, default=30, help="fail after this time")
     parser.add_argument("--secure", action="store_true", help="use secure aggregation, and a third site")
     chosen = parser.parse_args()

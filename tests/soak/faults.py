@@ -5,7 +5,8 @@ import contextlib
 import os
 import signal
 import subprocess
-from pathlib import Path
+
+from hack.processes import children
 
 FULL_S = 1.5
 
@@ -32,8 +33,8 @@ class Faults:
             self._run.restart(victim)
             return victim
         trainer = self._run.running[f"trainer-{self._drawn.choice(self._run.plan.sites)}"].pid
-        for child in Path(f"/proc/{trainer}/task/{trainer}/children").read_text().split():
-            os.kill(int(child), signal.SIGKILL)
+        for child in children(trainer):
+            os.kill(child, signal.SIGKILL)
         return victim
 
     async def cut(self):
