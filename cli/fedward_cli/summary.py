@@ -57,12 +57,12 @@ def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:
 
 
 def _indented(table: Table) -> Iterator[str]:
-    """Yield a table and an empty line. A long one keeps its first rows and its last, which may be a total."""
+    """Yield a table's first rows and an empty line."""
     if not table:
         return
     header, *rows = table.lines()
     if len(rows) > _MOST_ROWS:
-        rows[_MOST_ROWS - 2 : -1] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
+        rows[_MOST_ROWS - 1 :] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
     yield from (f"  {line}" for line in (header, *rows))
     yield ""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from jinja2.filters import do_filesizeformat
 
-from fedward_cli.errors import InputError
+from fedward_cli.errors import InputError, printable
 from fedward_cli.report import charts, wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.rendering import render
@@ -81,7 +81,8 @@ class Comparison:
                 yield f"The {split} scores are of different sites or numbers of cases."
         if changed := [row[0] for row in self.differences().rows if row[0] in _SPLIT_SETTINGS]:
             yield f"The runs differ in {', '.join(changed)}, so they may have held out different patients."
-        for name, board in zip(self.names, self._boards, strict=True):
+        for name, result, board in zip(self.names, self.results, self._boards, strict=True):
+            yield from (f"{name}: {printable(each.detail)}." for each in result.problems if each.site is None)
             yield from (f"{name}: {caution}" for caution in cautions(list(board.values())))
         yield "Intervals (95 %) are each run's own. They do not test the difference between runs."
 

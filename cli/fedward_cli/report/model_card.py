@@ -15,8 +15,18 @@ from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.runs.folder import Folder, plan_fields
 from fedward_protocol.files import write_file
 
-_METHOD = ("model.initial", "model.local", "model.script.entry", "aggregation.", "evaluation.", "privacy.", "seed")
-_BUILT_IN_METHOD = ("model.network.", "training.", "data.spacing", "data.validationFraction", "data.testFraction")
+_METHOD = (
+    "model.initial",
+    "model.local",
+    "model.trainable",
+    "transport.encoding",
+    "model.script.entry",
+    "aggregation.",
+    "evaluation.",
+    "privacy.",
+    "seed",
+)
+_BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "data.testFraction")
 """Other programs are free to ignore these settings."""
 
 

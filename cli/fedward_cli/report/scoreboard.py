@@ -72,9 +72,9 @@ class SplitScores:
         has_intervals = any(score.low is not None for score in self.overall)
         return Table(["metric", "value (95 % interval)" if has_intervals else "value", "basis"], rows)
 
-    def by_site(self, most: int | None = _MOST_COLUMNS) -> Table:
-        """Return a row for each of `sites`, with the `most` relevant metrics."""
-        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in self.metrics)]))[:most]
+    def by_site(self) -> Table:
+        """Return a row for each of `sites`, with the most relevant metrics."""
+        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in self.metrics)]))[:_MOST_COLUMNS]
         rows = []
         for site in self.sites:
             scores = [self.get(site, *column) for column in columns]
@@ -107,9 +107,9 @@ class SplitScores:
 
     @property
     def labels(self) -> list[str]:
-        """The regions that have a score, in the job's order, or the classes."""
+        """The regions or classes that have a score."""
         found = {label for _, _, label in self._scores if label}
-        regions = [region for region in self._result.regions if region in found]
+        regions = [region for region in _BRATS_LABELS if region in found]
         return regions + sorted(found - set(regions), key=_natural_order)
 
     @property
@@ -124,7 +124,7 @@ class SplitScores:
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
 
     def gains(self) -> list[Score]:
-        """Return each site's gain over training alone in the most relevant metric, then that of all."""
+        """Return the gain over training alone in the most relevant metric: of all sites, then of each."""
         own = [score for score in self._gains if score.site]
         names = {(score.metric, score.label) for score in own}
         if not names:
@@ -132,7 +132,7 @@ class SplitScores:
         metric, label = self.main if self.main in names else (by_relevance(name for name, _ in names)[0], "")
         found = [each for each in self._gains if (each.metric.removesuffix(OF_SITES), each.label) == (metric, label)]
         sites = [score for score in found if score.site]
-        return sites + [score for score in found if not score.site and len(sites) > 1]
+        return found if len(sites) > 1 else sites
 
     def worth_joining(self) -> Table:
         """Return a row for each of `gains`."""
@@ -147,7 +147,7 @@ class SplitScores:
                 both = [UNKNOWN, UNKNOWN]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
             rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self._verdict(gain)])
-        difference = f"difference in {self.name(gains[0].metric, gains[0].label)}" if gains else ""
+        difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
         return Table(["site", "patients", "alone", "federated", difference, "federated is"], rows)
 
     def _verdict(self, gain: Score) -> str:
