@@ -78,7 +78,8 @@ import_images() {
   for image in $(k3s ctr images list -q 'name~=^localhost/fedward-'); do
     k3s ctr images label "$image" io.cri-containerd.pinned= >/dev/null  # of earlier versions
   done
-  for name in operator gateway "$trainer"; do
+  for name in operator gateway "$trainer" cli; do
+    if [ "$name" = cli ] && [ ! -f "$bundle/cli.tar" ]; then continue; fi  # only importing DICOM needs it
     image=localhost/fedward-$name:$(sed -n 's/^appVersion: "\?\([^"]*\)"\?/\1/p' "$bundle/charts/fedward-site/Chart.yaml")
     k3s ctr images import "$bundle/$name.tar"
     # There is no registry to pull it from again if the kubelet removes it from a full disk.

@@ -56,10 +56,13 @@ def import_dicom(
 
     Run it again to resume, or to add new studies. Faces and burnt-in text are not removed.
     """
-    from fedward_cli.data.importing import Origin, run_import
+    from fedward_imaging.importing.workers import warm_up
 
     if out is None and not dry_run:
         raise InputError("give the data set's folder after the source, or --dry-run")
+    warm_up()
+    from fedward_cli.data.importing import Origin, run_import
+
     origin = Origin(source, studies, token_file, ca_file, retries)
     with _progress() as progress:
         text, is_complete = run_import(origin, None if dry_run else out, rules, state, workers, progress)

@@ -75,7 +75,7 @@ def _sources(origin: Origin, state: Path, report: Report, progress: Progress) ->
         raise InputError("a PACS needs --studies FILE, with one Study Instance UID on each line")
     if origin.ca_file and not origin.ca_file.is_file():
         raise InputError(f"--ca-file {origin.ca_file}: there is no such file")
-    from fedward_imaging.importing.dicomweb import Pacs  # takes longer to load than a small import
+    from fedward_imaging.importing.dicomweb import Pacs  # slow to load
 
     token = partial(read_token, origin.token_file) if origin.token_file else None
     pacs = Pacs(origin.source, token, origin.ca_file, origin.retries)

@@ -100,7 +100,8 @@ def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
         detail = (
             f"no case found among {count_kinds(files)}; expected a dataset.json with imagesTr and labelsTr (Decathlon, "
             "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, or CASE-t1c.nii.gz, "
-            "... (BraTS). For a program that reads its own data, set format: files"
+            "... (BraTS). For DICOM, run `fedward data import` first. "
+            "For a program that reads its own data, set format: files"
         )
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
 

@@ -10,12 +10,19 @@ import warnings
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
+from multiprocessing import forkserver
 from typing import TypeVar
 
 Task = TypeVar("Task")
 Result = TypeVar("Result")
 
 CRASHED = "the process that read it crashed or ran out of memory; try fewer --workers, or export it uncompressed"
+
+
+def warm_up() -> None:
+    """Load the workers' libraries in the background, while the caller loads its own."""
+    forkserver.set_forkserver_preload(["fedward_imaging.importing.conversion"])
+    forkserver.ensure_running()
 
 
 class Workers:
@@ -43,7 +50,13 @@ class Workers:
         for task in tasks:
             finished = [finish_one()] if len(running) == self._count else []
             executor = idle.pop() if idle else self._start()
-            running[executor.submit(function, task)] = (task, executor)
+            try:
+                future = executor.submit(function, task)
+            except BrokenProcessPool:  # killed while it was idle
+                self._executors.remove(executor)
+                executor = self._start()
+                future = executor.submit(function, task)
+            running[future] = (task, executor)
             yield from finished
         while running:
             yield finish_one()
@@ -53,8 +66,8 @@ class Workers:
             executor.shutdown()
 
     def _start(self) -> ProcessPoolExecutor:
+        warm_up()
         context = multiprocessing.get_context("forkserver")
-        context.set_forkserver_preload(["fedward_imaging.importing.conversion"])
         self._executors.append(ProcessPoolExecutor(1, context, initializer=_prepare))
         return self._executors[-1]
 

@@ -29,7 +29,10 @@ def read_file(path: Path, labels: Set[int] | None = None) -> ImageFile:
     """
     ending = formats.ending_of(path.name)
     if not ending:
-        raise unreadable("a file has an unknown ending; convert it to NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG")
+        raise unreadable(
+            "a file has an unknown ending; convert it to NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG, "
+            "or for DICOM run `fedward data import`"
+        )
     try:
         file = _read(path, ending, labels)
     except RefusedError:

@@ -1,0 +1,152 @@
+"""Import from a real Orthanc, behind a proxy that adds TLS, a token and faults, as in a hospital."""
+
+import http.client
+import json
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from tests.dicom_files import write_seg
+from tests.unit.cli.importing.exports import INSIDE, LIVER, assert_labels, contents, write_study
+
+from fedward_cli.data.pacs_files import read_studies
+from fedward_cli.errors import InputError
+
+ORTHANC = shutil.which("Orthanc") or "/usr/sbin/Orthanc"
+PLUGIN = Path("/usr/share/orthanc/plugins/libOrthancDicomWeb.so")
+EXPECTED = {1: {"liver": LIVER}, 2: {"liver": INSIDE}}
+
+
+def send(port, method, path, body=None, accept="*/*"):
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        connection.request(method, path, body, {"Accept": accept})
+        response = connection.getresponse()
+        return response.status, response.getheader("Content-Type"), response.read()
+
+
+@pytest.fixture(scope="module")
+def orthanc(tmp_path_factory):
+    if not PLUGIN.exists():
+        pytest.skip("no Orthanc with DICOMweb: run make nodes")
+    folder = tmp_path_factory.mktemp("orthanc")
+    first = write_study(folder / "files", 1, {"Liver": LIVER})
+    second = write_study(folder / "files", 2, {"Liver": INSIDE}, write_seg)
+    write_study(folder / "files", 3, {"Liver": LIVER})
+    (folder / "studies").write_text(f"{first[0].StudyInstanceUID}\n{second[0].StudyInstanceUID}\n")
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    settings = {"HttpPort": port, "RemoteAccessAllowed": False, "DicomServerEnabled": False, "Plugins": [str(PLUGIN)]}
+    (folder / "orthanc.json").write_text(json.dumps(settings))
+    certificate = (
+        "req -x509 -newkey ed25519 -nodes -keyout key -out ca -subj /CN=pacs -addext subjectAltName=IP:127.0.0.1"
+    )
+    subprocess.run(["openssl", *certificate.split()], cwd=folder, check=True, capture_output=True)
+    with subprocess.Popen([ORTHANC, "orthanc.json"], cwd=folder, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            assert any("Orthanc has started" in line for line in process.stderr)
+            for content in contents(folder / "files").values():
+                assert send(port, "POST", "/instances", content)[0] == 200
+            yield SimpleNamespace(port=port, folder=folder, last_slice=second[-1].SOPInstanceUID)
+        finally:
+            process.kill()
+
+
+class Proxy(BaseHTTPRequestHandler):
+    def do_GET(self):
+        server = self.server
+        server.paths.append(self.path)
+        path = re.sub(r"limit=\d+", "limit=4", self.path)
+        fault = server.fault(path) if self.headers["Authorization"] == "Bearer secret" else 401
+        if fault == "no paging":
+            path = re.sub(r"offset=\d+", "offset=0", path)
+        status, kind, body = send(server.orthanc, "GET", path, accept=self.headers["Accept"])
+        self.send_response(fault if isinstance(fault, int) else status)
+        self.send_header("Content-Type", kind)
+        self.send_header("Content-Length", len(body))
+        self.send_header("Retry-After", 0)
+        self.end_headers()
+        self.wfile.write(body[:-150] if fault == "cut" else body)
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture(autouse=True)
+def no_proxy(monkeypatch):
+    monkeypatch.setenv("no_proxy", "*")
+
+
+@pytest.fixture
+def pacs(orthanc, run, tmp_path):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(orthanc.folder / "ca", orthanc.folder / "key")
+    (tmp_path / "token").write_text("secret\n")
+
+    def pull(code=0, is_trusted=True):
+        options = ["--studies", orthanc.folder / "studies", "--token-file", tmp_path / "token"]
+        options += ["--ca-file", orthanc.folder / "ca"] if is_trusted else []
+        return run(*options, source=f"https://127.0.0.1:{server.server_port}/dicom-web", code=code)
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
+        server.socket = context.wrap_socket(server.socket, server_side=True)
+        vars(server).update(orthanc=orthanc.port, paths=[], fault=lambda _: None, pull=pull)
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        yield server
+        server.shutdown()
+
+
+def test_the_listed_studies_are_imported_and_an_unknown_one_is_reported(orthanc, run, out, tmp_path):
+    (tmp_path / "studies").write_text((orthanc.folder / "studies").read_text() + "1.2.3.4")
+    text = run("--studies", tmp_path / "studies", source=f"http://127.0.0.1:{orthanc.port}/dicom-web/", code=1)
+    assert "no such study" in text
+    assert_labels(out, EXPECTED)
+
+
+def test_short_pages_and_passing_faults_lose_nothing(pacs, orthanc, out):
+    faults = iter(["cut", 503, 429])
+    pacs.fault = lambda path: next(faults, None) if orthanc.last_slice in path else None
+    pacs.pull()
+    assert_labels(out, EXPECTED)
+
+
+def test_an_incomplete_study_waits_for_the_next_run(pacs, orthanc, out):
+    pacs.fault = lambda path: 500 if orthanc.last_slice in path else None
+    assert "HTTP 500" in pacs.pull(code=1)
+    assert len(list(out.glob("images*/*"))) == 1
+    pacs.fault = lambda _: None
+    pacs.pull()
+    assert_labels(out, EXPECTED)
+    others = [path for path in pacs.paths if "/instances/" in path and orthanc.last_slice not in path]
+    assert len(others) == len(set(others)) == 11
+
+
+def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs):
+    pacs.fault = lambda _: "no paging"
+    assert "does not list a study in full" in pacs.pull(code=2)
+
+
+def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, tmp_path):
+    assert "--ca-file" in pacs.pull(code=2, is_trusted=False)
+    assert pacs.paths == []
+    (tmp_path / "token").write_text("expired")
+    assert "--token-file" in pacs.pull(code=2)
+    assert len(pacs.paths) == 1
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_studies_are_read_from_a_spreadsheet(tmp_path, encoding):
+    path = tmp_path / "studies.csv"
+    table = 'Liste vom 01.02.2024\r\nName;UID\r\nMüller;"1.2.3.4"\r\n;\r\n# 1.2.3.9\r\nA;2.25.123456\r\nB;1.2.3.4\r\n'
+    path.write_text(table, encoding)
+    assert read_studies(path) == ["1.2.3.4", "2.25.123456"]
+    path.write_text(table + "C;1,23E+20", encoding)
+    with pytest.raises(InputError, match="line 8"):
+        read_studies(path)
