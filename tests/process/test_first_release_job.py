@@ -67,6 +67,8 @@ def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path):
     second_step = load_file(tmp_path / "second-step")["a"] - initial
     expected = first + 0.5 * (first - initial) + second_step
     np.testing.assert_allclose(load_file(out.aggregator / "models/00002.safetensors")["a"], expected, atol=1e-5)
+    (kept,) = out.gateway("north").glob("models/*/model.safetensors")
+    assert kept.read_bytes() in [path.read_bytes() for path in out.aggregator.glob("models/*")]
     after = verify(out.audit("north"), before.head)
     assert after.is_intact
     assert after.records > before.records > 0

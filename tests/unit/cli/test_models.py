@@ -1,0 +1,164 @@
+"""`fedward models`, with a stand-in for kubectl that runs the gateway's program on a folder."""
+
+import hashlib
+import json
+import sys
+from datetime import UTC, datetime
+
+import numpy as np
+import pytest
+import yaml
+from safetensors.numpy import load_file, save
+from tests.unit.cli.trained_models import VALUES, organ_plan
+
+from fedward_cli.errors import InputError
+from fedward_cli.prediction.model import open_model
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import resolve
+from fedward_protocol.kept_models import KeptFile, Receipt
+from fedward_protocol.plan import JobIdentity
+
+WEIGHTS = save({"body": np.ones(3000, "f4"), "head": np.zeros(2, "f4")})
+
+KUBECTL = """
+import pathlib, subprocess, sys
+here = pathlib.Path(__file__).parent
+if sys.argv[1] == "get":
+    print((here / sys.argv[2]).read_text())
+else:
+    program = [each.replace("/state", str(here.parent)) for each in sys.argv[sys.argv.index("--") + 2 :]]
+    sys.stdout.buffer.write(subprocess.check_output([sys.executable, *program])[:8000])  # the stream breaks silently
+"""
+
+
+@pytest.fixture(autouse=True)
+def answer(tmp_path, monkeypatch):
+    """Return a function that sets what `kubectl get KIND` prints."""
+    kubectl = tmp_path / "bin/kubectl"
+    kubectl.parent.mkdir()
+    kubectl.write_text(f"#!{sys.executable}{KUBECTL}")
+    kubectl.chmod(0o755)
+    monkeypatch.setenv("PATH", str(kubectl.parent))
+    return lambda kind, document: (kubectl.parent / kind).write_text(json.dumps(document))
+
+
+@pytest.fixture
+def get(tmp_path, command):
+    def get(*more, name="liver", code=0):
+        return command("models", "get", name, "--from", tmp_path, "--out", tmp_path / "out", *more, code=code)
+
+    return get
+
+
+def liver_plan(uid="uid-00001", local=()):
+    plan = organ_plan(values=VALUES)
+    job = JobIdentity(name="liver", namespace="research", uid=uid)
+    return plan.model_copy(update={"job": job, "model": plan.model.model_copy(update={"local": local})})
+
+
+def keep(root, plan, more=None, problem=""):
+    """Write a job's folder of a store."""
+
+    def described(content):
+        return KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=7)
+
+    files = {"plan.json": plan.canonical()} | ({} if problem else {"model.safetensors": WEIGHTS}) | (more or {})
+    folder = root / "models" / plan.digest().hex()
+    Receipt(
+        job=plan.job,
+        site="north",
+        dataset="organs",
+        plan_digest=folder.name,
+        received_at=datetime(2030, 1, 2, tzinfo=UTC),
+        model=described(WEIGHTS),
+        needs_local=bool(plan.model.local),
+        files={name: described(content) for name, content in files.items()},
+        problem=problem,
+    ).write(folder)
+    for name, content in files.items():
+        (folder / name).write_bytes(content)
+    return folder
+
+
+def test_a_model_comes_out_of_the_gateways_pod_without_any_code(tmp_path, command, answer):
+    keep(tmp_path, liver_plan())
+    answer("pods", {"items": [{"metadata": {"name": "gateway"}, "status": {"phase": "Running"}}]})
+    command("models", "get", "liver", "-n", "fedward", "--out", tmp_path / "out")
+    assert {path.name for path in (tmp_path / "out").iterdir()} == {"receipt.json", "plan.json", "model.safetensors"}
+    model = open_model(tmp_path / "out")
+    assert (model.plan, model.weights.read_bytes()) == (liver_plan(), WEIGHTS)
+    answer("pods", {"items": []})
+    assert "no gateway runs in the namespace hub" in command("models", "-n", "hub", code=2).err
+
+
+def test_jobs_of_one_name_are_told_apart_and_never_mixed(tmp_path, get):
+    first, second = (keep(tmp_path, liver_plan(uid)).name[:8] for uid in ("uid-00001", "uid-00002"))
+    assert second in get(code=2).err
+    assert "it has: liver" in get(name="lung", code=2).err
+    get(name=first)
+    get(name=first)
+    assert "contains something else" in get(name=second, code=2).err
+
+
+@pytest.mark.parametrize("name", ["plan.json", "model.safetensors"])
+def test_a_changed_file_is_refused_in_the_store_and_in_the_copy(tmp_path, get, name):
+    folder = keep(tmp_path, liver_plan())
+    original = (folder / name).read_bytes()
+    (folder / name).write_bytes(original + b" ")
+    assert f"{name} is damaged" in get(code=2).err
+    (folder / name).write_bytes(original)
+    get()
+    (tmp_path / "out" / name).write_bytes(original + b" ")
+    with pytest.raises(InputError, match="not the file that the site received"):
+        open_model(tmp_path / "out")
+
+
+def test_the_researchers_file_completes_a_missed_delivery(tmp_path, get, command):
+    keep(
+        tmp_path, liver_plan(local=("head",)), {"local.safetensors": save({"head": np.full(2, 5, "f4")})}, "StorageFull"
+    )
+    assert "no weights: StorageFull" in command("models", "--from", tmp_path).out
+    assert "--weights" in get(code=2).err
+    sent = tmp_path / "sent"
+    sent.write_bytes(WEIGHTS[:-1])
+    assert hashlib.sha256(WEIGHTS).hexdigest() in get("--weights", sent, code=2).err
+    sent.write_bytes(WEIGHTS)
+    get("--weights", sent)
+    assert load_file(open_model(tmp_path / "out").weights)["head"].tolist() == [5, 5]
+
+
+@pytest.mark.parametrize(("more", "code"), [({}, 1), ({"local.safetensors": WEIGHTS}, 2)])
+def test_nothing_is_predicted_without_the_right_local_layers(tmp_path, get, more, code):
+    keep(tmp_path, liver_plan(local=("head",)), more)
+    assert "model.local" in get(code=code).err
+    with pytest.raises(InputError):
+        open_model(tmp_path / "out")
+
+
+def test_a_trainers_table_holds_no_formula(tmp_path, get):
+    keep(tmp_path, liver_plan(), {"cases.csv": b"case,gain\n=1+1,-0.5\n"})
+    get()
+    assert (tmp_path / "out/cases.csv").read_text("utf-8-sig") == "case,gain\n'=1+1,-0.5\n"
+
+
+def test_a_resent_automatic_job_has_the_settings_of_its_plan(command, answer):
+    plan = liver_plan()
+    site = plan.sites[0]
+    job = {
+        "apiVersion": "fedward.io/v1alpha1",
+        "kind": "FederatedJob",
+        "metadata": {"name": "liver", "namespace": "research"},
+        "spec": {"model": {"auto": {}}, "aggregation": {"secure": True}, "rounds": {"minSites": 3}},
+    }
+    answer("federatedjobs.fedward.io", job)
+    assert "has not completed" in command("models", "resend", "liver", "--site", site, code=2).err
+    answer("federatedjobs.fedward.io", job | {"status": {"conditions": [{"type": "Completed", "status": "True"}]}})
+    answer("configmap", {"data": {"plan.json": plan.canonical().decode()}})
+    assert "took no part" in command("models", "resend", "liver", "--site", "stranger", code=2).err
+
+    printed = yaml.safe_load(command("models", "resend", "liver", "--site", site).out)
+    assert printed["spec"]["model"]["initial"] == {"job": "liver"}
+    printed["metadata"]["uid"] = "uid-00002"
+    again = resolve(FederatedJob.model_validate(printed), {site: {}}, None, plan.federation)
+    assert (again.model, again.data, again.training) == (plan.model, plan.data, plan.training)
+    assert (again.sites, again.rounds.count) == ((site,), 0)
