@@ -16,6 +16,7 @@ nav:
       - Automatic configuration: configuration.md
       - The segmentation task: segmentation.md
       - Predict: predict.md
+      - Models at the hospital: models.md
       - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md
   - Administrators:

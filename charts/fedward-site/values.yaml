@@ -36,7 +36,8 @@ operator:
 
 # The gateway applies the privacy filters. Everything that the training sends passes through it.
 gateway:
-  # Volume for the privacy ledger and for updates in transfer. It stays when the chart is uninstalled.
+  # Volume for the privacy ledger, updates in transfer and received models. It stays when the chart is uninstalled.
+  # Models take half of it at most; keepModels in the policy sets their number.
   state:
     size: 50Gi
     # Default: the cluster's default StorageClass. It cannot be changed later. Also the default for trainers' state.
