@@ -11,6 +11,7 @@ nav:
   - Researchers:
       - Training programs: training-programs.md
       - Jobs: researcher.md
+      - Large models: large-models.md
       - Data: data.md
       - Check and split data: data-check.md
       - Automatic configuration: configuration.md
