@@ -18,9 +18,11 @@ def register(app: typer.Typer) -> None:
 
 def predict(
     model: Annotated[
-        Path, typer.Argument(metavar="MODEL", help="The --out folder of `run` or `report`, or the bundle in it.")
+        Path, typer.Argument(metavar="MODEL", help="The --out folder of `run`, `report` or `models get`, or a bundle.")
     ],
-    inputs: Annotated[list[Path], typer.Argument(metavar="INPUT...", help="Scans, or folders of scans.")],
+    inputs: Annotated[
+        list[Path], typer.Argument(metavar="INPUT...", help="Scans, folders of scans, or DICOM exports.")
+    ],
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the label maps and volumes.csv.")],
     labels_from: Annotated[
         Path | None, typer.Option(metavar="DATASET", help="Use the label values of this data set.")
@@ -30,12 +32,15 @@ def predict(
         typer.Option(metavar="REGION=VALUE", help="Write only the regions given so; a later one covers an earlier."),
     ] = None,
     overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace earlier results in --out.")] = False,
+    rules: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Rules of `data import` that choose the DICOM series.")
+    ] = None,
 ) -> None:
     """Segment new scans with a trained model: one label map for each, on the scan's own grid.
 
     fedward predict run new-scans --out labels
 
-    Exits with 1 if a scan failed; the others are still written.
+    A DICOM series also gets a DICOM-SEG. Exits with 1 if a scan failed; the others are still written.
     """
     require("node", "fedward predict")
     from fedward_cli.prediction.batch import predict_all
@@ -44,5 +49,5 @@ def predict(
 
     trained = open_model(model)
     labels = choose_labels(trained, label or (), labels_from)
-    if not predict_all(trained, labels, inputs, out, overwrite=overwrite):
+    if not predict_all(trained, labels, inputs, out, overwrite=overwrite, rules=rules):
         raise typer.Exit(FAILED)

@@ -11,11 +11,14 @@ from rich.console import Console
 from rich.progress import MofNCompleteColumn, Progress
 
 from fedward_cli.errors import InputError, printable
+from fedward_cli.prediction.dicom_inputs import DicomCase, find_dicom
+from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
 from fedward_imaging.datasets.layouts import Case, wanted_channels
-from fedward_imaging.datasets.unlabelled import find_scans
+from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
+from fedward_imaging.dicom.seg_writing import Algorithm
 from fedward_imaging.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
 
@@ -23,20 +26,29 @@ if TYPE_CHECKING:
     from fedward_imaging.prediction.predictor import Predictor
 
 
-def predict_all(model: TrainedModel, labels: Labels, inputs: Sequence[Path], out: Path, *, overwrite: bool) -> bool:
-    """Write a label map for each scan; return whether every scan has one.
+def predict_all(
+    model: TrainedModel,
+    labels: Labels,
+    inputs: Sequence[Path],
+    out: Path,
+    *,
+    overwrite: bool,
+    rules: Path | None = None,
+) -> bool:
+    """Write a label map for each scan, and a DICOM-SEG for DICOM; return whether every scan has one.
 
     Raises:
         InputError: nothing can be predicted; `out` is then untouched.
     """
-    cases = _find_cases(model, inputs)
+    cases, warnings = _find_cases(model, inputs, rules)
     output = Output(out, cases, overwrite=overwrite)
     console = Console(stderr=True)
     typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
-    for warning in labels.warnings:
+    for warning in (*labels.warnings, *warnings):
         _print(console, f"warning: {warning}")
     predictor = _load(model, labels)
+    algorithm = identify(model.weights)
     output.begin()
 
     written = 0
@@ -46,18 +58,24 @@ def predict_all(model: TrainedModel, labels: Labels, inputs: Sequence[Path], out
         for number, case in enumerate(tracked, 1):
             if not console.is_terminal:
                 _print(console, f"{number}/{len(cases)} {case.name}")
-            written += _predict(predictor, case, output, console)
+            written += _predict(predictor, algorithm, case, output, console)
     typer.echo(f"wrote {written} of {len(cases)} label maps to {out}\nvolumes: {output.table}")
+    if segs := sum(output.seg_of(case).exists() for case in cases):
+        typer.echo(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
     return written == len(cases)
 
 
-def _find_cases(model: TrainedModel, inputs: Sequence[Path]) -> list[Case]:
+def _find_cases(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> tuple[list[Case], list[str]]:
     if missing := [path for path in inputs if not path.exists()]:
         raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
+    dicom = find_dicom(inputs, model.plan, rules)
     try:
-        return find_scans(inputs, wanted_channels(model.plan.data))
+        cases = find_scans(dicom.others, wanted_channels(model.plan.data))
     except RefusedError as error:
         raise InputError(error.detail or str(error)) from error
+    if dicom.cases:
+        cases = with_distinct_names([(Path(case.name).absolute(), case) for case in cases] + dicom.cases)
+    return cases, dicom.warnings
 
 
 def _load(model: TrainedModel, labels: Labels) -> Predictor:
@@ -71,9 +89,12 @@ def _load(model: TrainedModel, labels: Labels) -> Predictor:
         raise InputError(f"{model.weights}: {error}; copy the whole model from its run again") from error
 
 
-def _predict(predictor: Predictor, case: Case, output: Output, console: Console) -> bool:
+def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, console: Console) -> bool:
     try:
-        prediction = predictor.predict(case)
+        if isinstance(case, DicomCase):
+            prediction = predict_series(predictor, case, algorithm, output.seg_of(case))
+        else:
+            prediction = predictor.predict(case)
         output.add(case, prediction)
     except Exception as error:  # noqa: BLE001 - torch and MONAI raise anything, and the other scans must go on
         cause = _cause(error)

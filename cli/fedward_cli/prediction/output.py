@@ -16,7 +16,8 @@ if TYPE_CHECKING:
     from fedward_imaging.prediction.predictor import Prediction
 
 _COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note")
-_ENDINGS = (".nii.gz", ".png")
+_SEG = ".seg.dcm"
+_ENDINGS = (".nii.gz", ".png", _SEG)
 
 
 class Output:
@@ -50,6 +51,10 @@ class Output:
         for path in self._earlier:
             path.unlink()
         self._append([_COLUMNS])
+
+    def seg_of(self, case: Case) -> Path:
+        """Return the path of a scan's DICOM-SEG."""
+        return self.folder / f"{case.name}{_SEG}"
 
     def add(self, case: Case, prediction: Prediction) -> None:
         """Write a scan's label map and its rows."""

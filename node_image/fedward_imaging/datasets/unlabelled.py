@@ -21,7 +21,7 @@ from fedward_imaging.io.formats import ending_of, same_format
 from fedward_protocol.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
-__all__ = ["Images", "find_scans", "read_images"]
+__all__ = ["Images", "find_scans", "read_images", "with_distinct_names"]
 
 _LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
 _MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
@@ -56,7 +56,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     if len(inputs) == 1 and inputs[0].is_file():
         # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
         found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
-    return _with_distinct_names(found)
+    return with_distinct_names(found)
 
 
 def _image_files(inputs: Sequence[Path]) -> list[Path]:
@@ -86,7 +86,7 @@ def _images_in(folder: Path) -> list[Path]:
         if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
             images.append(path)
     if not images:
-        detail = f"no scan found among {count_kinds(files)}; expected NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
+        detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     return images
 
@@ -147,7 +147,7 @@ def _cases(
     return [(parts[0][1] if is_lone else scan, case)]
 
 
-def _with_distinct_names(found: list[tuple[Path, Case]]) -> list[Case]:
+def with_distinct_names(found: list[tuple[Path, Case]]) -> list[Case]:
     """Name scans so that their label maps do not overwrite each other, even where file names ignore case."""
     alike = defaultdict(list)
     for path, case in found:

@@ -121,7 +121,9 @@ class Attributes:
         element = self._elements.get(tag)
         if element is not None and creator:
             found = self._text(self._elements.get(tag & 0xFFFF0000 | 0x10))
-            return element if found.upper() == creator else None
+            # Some anonymisers remove only the creator. Each keyword starts with its vendor.
+            is_vendors = not found and self.text("Manufacturer")[:2].upper() == keyword[:2].upper()
+            return element if found.upper() == creator or is_vendors else None
         return element
 
     def _text(self, element: Any) -> str:

@@ -6,11 +6,9 @@ import os
 import zipfile
 from dataclasses import dataclass
 from functools import lru_cache
-from io import BytesIO
+from io import BufferedReader, RawIOBase
 from pathlib import Path
 from typing import BinaryIO, TypeAlias, cast
-
-_SMALL_MEMBER = 1 << 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,10 +29,8 @@ def open_source(source: Source) -> BinaryIO:
     """Open a file for reading."""
     if isinstance(source, Path):
         return source.open("rb")
-    archive = _archive(source)
-    if size_of(source) <= _SMALL_MEMBER:  # each step back in a member unpacks it again
-        return BytesIO(archive.read(source.name))
-    return cast(BinaryIO, archive.open(source.name))
+    # pydicom often steps back, and without a buffer each step unpacks the member again.
+    return BufferedReader(cast(RawIOBase, _archive(source).open(source.name)), 1 << 15)
 
 
 def size_of(source: Source) -> int:

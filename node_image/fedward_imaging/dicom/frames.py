@@ -17,7 +17,7 @@ _COMPONENTS = {
     "fat": {"F", "FAT"},
     "in_phase": {"IP", "IN_PHASE"},
     "out_phase": {"OP", "OUT_PHASE", "OPP_PHASE", "OUT_OF_PHASE"},
-    "phase": {"P", "PHASE", "PHASE MAP"},
+    "phase": {"P", "SW_P", "PHASE", "PHASE MAP"},
     "real": {"R", "REAL"},
     "imaginary": {"I", "IMAGINARY"},
 }
@@ -56,6 +56,7 @@ class Frame:
     declared_gap: float
     slope: float
     intercept: float
+    has_rescale: bool
     number: int
     image_type: tuple[str, ...]
     component: str
@@ -103,6 +104,7 @@ def read_frame(groups: FunctionalGroups, index: int) -> Frame:
         declared_gap=abs(measures.number("SpacingBetweenSlices") or 0),
         slope=slope,
         intercept=intercept,
+        has_rescale=bool(groups["PixelValueTransformationSequence"].text("RescaleIntercept")),
         number=content.integer("InStackPositionNumber") or moment.instance,
         image_type=image_type,
         component=_component(file, kind, image_type) if is_mr else "magnitude",

@@ -190,8 +190,12 @@ def _check_uneven(frames: Sequence[Frame], gaps: Floats, usual: float) -> None:
         # An export may have numbered the remaining slices anew, so consecutive numbers excuse no single wide gap.
         stands_out = gap > 1.8 * max(padded[index], padded[index + 2]) or gap > 5.5 * usual
         is_multiple = abs(gap / usual - round(gap / usual)) < 0.1
-        if stands_out or (is_multiple and not is_numbered):
+        is_enclosed = max(gaps[: index + 1].min(), gaps[index:].min()) < _WIDE * usual
+        if stands_out or (is_multiple and (is_enclosed or not is_numbered)):
             raise _missing(gap, usual)
+    changes = np.count_nonzero(np.abs(np.diff(gaps)) > 0.1 * usual)
+    if changes > 3 and strides.any() and not is_numbered:
+        raise DicomError("the slices of several scans lie between each other; export each scan as its own series")
 
 
 def _missing(gap: float, usual: float) -> DicomError:

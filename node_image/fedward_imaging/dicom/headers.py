@@ -89,7 +89,7 @@ class _Stop:
     prefix = 0
 
     def __call__(self, tag: int, representation: str | None, length: int) -> bool:
-        if tag not in _STOP_TAGS:
+        if int(tag) not in _STOP_TAGS:
             return False
         self.tag = int(tag)
         self.length = length

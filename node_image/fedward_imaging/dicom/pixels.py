@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import re
 import struct
 from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -28,6 +31,8 @@ MOST_FRAMES = 100_000
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
 """pydicom's plugin for these is under the GPL."""
 _JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
+_CORRUPT_JPEG = re.compile(rb"Corrupt JPEG data: (?!\d extraneous)|Premature end|Must downscale")
+"""The JPEG library prints these and returns wrong pixels. A few extraneous bytes are padding."""
 _WRONG_SIZE = "an image has another size than its header states; export the series again"
 
 
@@ -67,7 +72,9 @@ class PixelFormat:
         excess = length * 8 / self.bits_allocated - self.frames * self.rows * self.columns
         if excess < 0:
             raise DicomError(CUT_SHORT)
-        if excess >= max(self.frames * min(self.rows, self.columns), 16):  # more than padding: rows would be sheared
+        # Room for a further column means that rows may be sheared. No image is one column wider than a square.
+        spare_columns = excess // (self.frames * self.rows)
+        if excess >= 16 and spare_columns > (1 if self.rows == self.columns else 0):
             raise DicomError(_WRONG_SIZE)
 
 
@@ -203,6 +210,23 @@ def _decompress_with_gdcm(image: Dataset) -> NDArray[Any]:
         with TemporaryDirectory() as folder:
             path = Path(folder, "frame.dcm")
             image.save_as(path, enforce_file_format=True)
-            return np.asarray(SimpleITK.GetArrayFromImage(SimpleITK.ReadImage(path, imageIO="GDCMImageIO")))
+            messages = Path(folder, "messages")
+            with _native_errors_to(messages):
+                decoded = SimpleITK.ReadImage(path, imageIO="GDCMImageIO")
+            if _CORRUPT_JPEG.search(messages.read_bytes()):
+                raise DicomError("a file's compressed pixels are damaged; copy or export it again")
+            return np.asarray(SimpleITK.GetArrayFromImage(decoded))
     except OSError as error:
         raise DicomError("decoding JPEG needs a temporary file; set TMPDIR to a writable folder") from error
+
+
+@contextmanager
+def _native_errors_to(path: Path) -> Iterator[None]:
+    with path.open("wb") as file:
+        original = os.dup(2)
+        try:
+            os.dup2(file.fileno(), 2)
+            yield
+        finally:
+            os.dup2(original, 2)
+            os.close(original)

@@ -32,6 +32,13 @@ class References:
         return SAME_FRAME_OF_REFERENCE if series.info.frame_of_reference in self.frames_of_reference else UNRELATED
 
 
+def images_of(items: Iterable[Attributes]) -> frozenset[tuple[str, int]]:
+    """Return the UID and the frame's index of each referenced image."""
+    return frozenset(
+        (item.text("ReferencedSOPInstanceUID"), max(item.integer("ReferencedFrameNumber") - 1, 0)) for item in items
+    )
+
+
 def uids(items: Iterable[Attributes], keyword: str) -> frozenset[str]:
     """Collect the values of an attribute that are not empty."""
     return frozenset(item.text(keyword) for item in items) - {""}

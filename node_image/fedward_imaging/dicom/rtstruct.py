@@ -10,7 +10,7 @@ from fedward_imaging.dicom.attributes import Attributes
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
 from fedward_imaging.dicom.geometry import Floats, Layout, group_depths
 from fedward_imaging.dicom.pixels import MOST_PIXELS
-from fedward_imaging.dicom.references import REFERENCED, References, uids
+from fedward_imaging.dicom.references import REFERENCED, References, images_of, uids
 from fedward_imaging.dicom.sections import (
     SAME_PLANE_MM,
     Drawing,
@@ -60,6 +60,11 @@ class RtStruct:
             uids(regions, "ReferencedFrameOfReferenceUID") | uids([file, *frames], "FrameOfReferenceUID"),
         )
         self._has_several_frames = len(frames) > 1 or len(uids(regions, "ReferencedFrameOfReferenceUID")) > 1
+
+    def drawn_on(self, name: str) -> list[frozenset[tuple[str, int]]]:
+        """Return the source images of each contour of a structure."""
+        numbers = [region.integer("ROINumber") for region in self._regions[name]]
+        return [images_of(each.items("ContourImageSequence")) for number in numbers for each in self._contours[number]]
 
     def draw(self, name: str, stack: Stack) -> Drawing:
         """Fill the contours of a structure."""
@@ -141,7 +146,7 @@ def _drawing_plane(polygons: list[Floats], layout: Layout) -> Affine:
 
 def _fill(polygons: list[Floats], affine: Affine) -> Section:
     """Mark the pixels that have an odd number of edges to their left, which also cuts out holes."""
-    outlines = [np.round(np.linalg.solve(affine, polygon)[:2].T, 4) for polygon in polygons]
+    outlines = [np.round(np.linalg.solve(affine, polygon)[:2].T, 9) for polygon in polygons]
     starts = np.vstack(outlines)
     ends = np.vstack([np.roll(outline, -1, axis=0) for outline in outlines])
     corner = np.floor(starts.min(axis=0))
@@ -159,7 +164,7 @@ def _fill(polygons: list[Floats], affine: Affine) -> Section:
     across, down = (ends - starts)[edges].T
     columns = starts[edges, 0] + (rows - starts[edges, 1]) * across / down
     crossings = np.zeros(size.astype(int), bool)
-    np.logical_xor.at(crossings, (np.ceil(columns - 1e-6).astype(int), rows), True)
+    np.logical_xor.at(crossings, (np.ceil(columns - 1e-9).astype(int), rows), True)
 
     moved = affine.copy()
     moved[:, 3] = affine @ [*corner, 0, 1]

@@ -13,7 +13,7 @@ from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.frames import Frame, read_frame
 from fedward_imaging.dicom.geometry import axes_of, depths_of
 from fedward_imaging.dicom.pixels import Decoder, read_format
-from fedward_imaging.dicom.references import References, uids
+from fedward_imaging.dicom.references import References, images_of, uids
 from fedward_imaging.dicom.sections import Drawing, Section, plane_gaps, slice_affine, widest_gap
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import Affine, affine_of
@@ -30,11 +30,12 @@ class Seg:
         self._groups = functional_groups(file)
         if len(self._groups) != self._format.frames:
             raise DicomError("a SEG does not describe each of its frames; export it again")
+        self._owners = list(map(_segment_number, self._groups))
         segments = file.items("SegmentSequence")
         if self._kind == "LABELMAP":
             background = file.integer("PixelPaddingValue")
             segments = [segment for segment in segments if segment.integer("SegmentNumber") != background]
-        elif set(map(_segment_number, self._groups)) - {segment.integer("SegmentNumber") for segment in segments}:
+        elif set(self._owners) - {segment.integer("SegmentNumber") for segment in segments}:
             raise DicomError("a SEG has frames that belong to none of its segments; export it again")
         self._numbers = _numbers_by_name(segments)
         self.names = tuple(self._numbers)
@@ -48,13 +49,15 @@ class Seg:
             uids([file], "FrameOfReferenceUID"),
         )
 
+    def drawn_on(self, name: str) -> list[frozenset[tuple[str, int]]]:
+        """Return the source images of each frame of a structure."""
+        return [images_of(_sources(self._groups[index])) for index in self._indices(name)]
+
     def draw(self, name: str, stack: Stack) -> Drawing:
         """Return the frames of a structure that are not empty."""
         numbers = self._numbers[name]
         sections = []
-        for index, groups in enumerate(self._groups):
-            if self._kind != "LABELMAP" and _segment_number(groups) not in numbers:
-                continue
+        for index in self._indices(name):
             pixels = self._marked(index, numbers).T
             if pixels.any() and (affine := self._affine(index, stack)) is not None:
                 sections.append(_cropped(pixels, affine))
@@ -73,6 +76,11 @@ class Seg:
     @cached_property
     def _frames(self) -> list[Frame]:
         return [read_frame(groups, index) for index, groups in enumerate(self._groups)]
+
+    def _indices(self, name: str) -> list[int]:
+        if self._kind == "LABELMAP":
+            return list(range(len(self._groups)))
+        return [index for index, number in enumerate(self._owners) if number in self._numbers[name]]
 
     def _marked(self, index: int, numbers: list[int]) -> NDArray[np.bool_]:
         stored = self._decoder.frame(index)
@@ -95,10 +103,8 @@ class Seg:
             steps = axes_of(frame.orientation) * np.array([[frame.spacing[1]], [frame.spacing[0]], [1]])
             return affine_of(steps, np.array(frame.position))
         images = _sources(self._groups[index])
-        sources = {
-            (image.text("ReferencedSOPInstanceUID"), image.integer("ReferencedFrameNumber") or 1) for image in images
-        } or {(sop_uid, 1) for sop_uid in self.references.sop_uids}
-        found = [at for at, each in enumerate(stack.slices) if (each.header.sop_uid, each.frame.index + 1) in sources]
+        sources = images_of(images) or {(sop_uid, 0) for sop_uid in self.references.sop_uids}
+        found = [at for at, each in enumerate(stack.slices) if (each.header.sop_uid, each.frame.index) in sources]
         if not found and stack.series.is_radiograph and len(self.references.sop_uids) > 1:
             return None
         is_moved = any(image.text("SpatialLocationsPreserved") in ("NO", "REORIENTED_ONLY") for image in images)

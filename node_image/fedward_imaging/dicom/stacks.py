@@ -66,7 +66,12 @@ def select_stack(series: Series, select: Mapping[str, str | float] | None = None
         if name == "orientation":
             _check_one_stack(slices)
     slices = [only for (only,) in by_position(slices)]
+    is_rescaled = any((each.frame.slope, each.frame.intercept) != (1, 0) for each in slices)
+    if is_rescaled and len({each.frame.has_rescale for each in slices}) > 1:
+        raise DicomError("some slices lack the rescale values that the others have; export the series again")
     layout = lay_out([each.frame for each in slices], _size(slices[0]))
+    if series.info.modality == "CT" and not slices[0].frame.has_rescale:
+        notes += ("the CT has no rescale values, so it may not be in Hounsfield units",)
     return Stack(series, tuple(slices), layout, notes + layout.notes)
 
 

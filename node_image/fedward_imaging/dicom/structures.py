@@ -45,6 +45,7 @@ class Structures:
             DicomError: it is damaged, marks no voxel although it is not empty, or lies on slices that are missing.
         """
         with parsing():
+            self._check_volume(name, stack)
             drawing = self._file.draw(name, stack)
             mask = stack.layout.to_grid(paint(drawing, stack.layout))
             if grid is not None and not is_same_grid(stack.grid, grid):
@@ -61,6 +62,21 @@ class Structures:
                 raise DicomError("slices are missing on which a structure was drawn; export the whole series again")
             self.notes.add("a structure reaches beyond the first or last slice, and was cut there")
         return mask
+
+    def _check_volume(self, name: str, stack: Stack) -> None:
+        """Keep the outlines of different time points, such as systole and diastole, from merging."""
+        positions = {
+            (header.sop_uid, frame.index): frame.position for header in stack.series.headers for frame in header.frames
+        }
+        if len(positions) <= len(stack.slices):
+            return
+        sources = [known for images in self._file.drawn_on(name) if (known := positions.keys() & images)]
+        distinct = set(map(min, sources))
+        if len({positions[image] for image in distinct}) < len(distinct):
+            raise DicomError("a structure is drawn on several volumes of its series; export each under its own name")
+        selected = {(each.header.sop_uid, each.frame.index) for each in stack.slices}
+        if sources and all(map(selected.isdisjoint, sources)):
+            self.notes.add("a structure was drawn on another volume of its series than the selected one")
 
 
 def read_structures(header: Header) -> Structures:

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -48,12 +49,17 @@ class RegionSize:
 
 @dataclass(frozen=True, slots=True)
 class Prediction:
-    """A label map (X, Y, Z) on RAS axes, and the grid of the scan's file."""
+    """A label map (X, Y, Z) on RAS axes, and the grid of the scan's file.
+
+    Attributes:
+        masks: by region, a function that returns all its voxels, also those that others cover.
+    """
 
     labels: NDArray[Any]
     grid: Grid
     sizes: list[RegionSize]
     warnings: list[str]
+    masks: Mapping[str, Callable[[], NDArray[np.bool_]]] = field(default_factory=dict)
 
 
 class Predictor:
@@ -77,8 +83,8 @@ class Predictor:
         regions = region_names(plan.data)
         self._painted = [(regions.index(label.region), label) for label in label_values]
 
-    def predict(self, case: Case) -> Prediction:
-        """Segment one scan.
+    def predict(self, case: Case, adjust: Callable[[NDArray[Any]], NDArray[Any]] | None = None) -> Prediction:
+        """Segment one scan. `adjust` may move or clear the result's voxels, on the file's axes, before they count.
 
         Raises:
             RefusedError: it cannot be read, or lacks a channel.
@@ -92,6 +98,9 @@ class Predictor:
         warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
 
         segmentation = segment(self._network, scan.image, scan.affine, self._plan)
+        if adjust:
+            for layer in segmentation.values:
+                layer[...] = scan.grid.to_ras(adjust(scan.grid.from_ras(layer)))
         labels = segmentation.label_map([(index, label.value) for index, label in self._painted])
 
         voxel_ml = abs(float(np.linalg.det(scan.affine[:3, :3]))) / 1000
@@ -107,7 +116,8 @@ class Predictor:
             )
         if not labels.any():
             warnings.append("the model found nothing; the label map is empty")
-        return Prediction(labels, scan.grid, sizes, warnings)
+        masks = {label.region: partial(segmentation.mask, index) for index, label in self._painted}
+        return Prediction(labels, scan.grid, sizes, warnings, masks)
 
     def _is_covered(self, size: RegionSize) -> bool:
         """Return whether a region vanishes under others, or loses a tenth though the job declares no overlap."""

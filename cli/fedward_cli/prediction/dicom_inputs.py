@@ -1,0 +1,135 @@
+"""Find the DICOM scans among the inputs of `fedward predict`, by the rules of `fedward data import`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from fedward_cli.data.rules_file import load_rules
+from fedward_cli.errors import InputError
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.layouts import wanted_channels
+from fedward_imaging.datasets.unlabelled import find_scans
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.files import Source
+from fedward_imaging.dicom.headers import Header, read_header
+from fedward_imaging.dicom.series import Series, group_series
+from fedward_imaging.importing.channels import Scan, choose_scans, model_channels
+from fedward_imaging.importing.rules import SeriesRule
+from fedward_imaging.importing.sources import list_sources
+from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class DicomCase(Case):
+    """The series of a scan, or a `fault`. `images` only holds a file by which a user recognises it."""
+
+    scan: Scan = field(default_factory=dict)
+    rules: Mapping[str, SeriesRule] = field(default_factory=dict)
+
+
+@dataclass(slots=True)
+class DicomInputs:
+    """The DICOM scans, each with the path that it is named after, and the inputs that are no DICOM."""
+
+    cases: list[tuple[Path, Case]] = field(default_factory=list)
+    others: list[Path] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+
+
+def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> DicomInputs:
+    """Sort the inputs, and choose the series that fit a model.
+
+    Raises:
+        InputError: the rules are invalid or needed, or no series fits.
+    """
+    rules = load_rules(rules_file) if rules_file else None
+    found = DicomInputs()
+    headers: list[Header] = []
+    for path in inputs:
+        own, problems = _read_headers(path)
+        if (rules and own) or ((own or problems) and not _has_image_files(path, plan)):
+            headers += own
+            found.cases += [(Path(where), _failure(Path(where), reason)) for where, reason in problems]
+            continue
+        found.others.append(path)
+        if own:
+            found.warnings.append(f"{path}: has scans in other formats, so its DICOM is left out; give that by itself")
+    if not headers:
+        if rules and not found.cases:
+            raise InputError("--rules: applies to DICOM, and the inputs have none; leave it out")
+        return found
+    try:
+        channels = model_channels(wanted_channels(plan.data), rules)
+    except DicomError as error:
+        raise InputError(str(error)) from error
+
+    unused: Counter[str] = Counter()
+    for study in _studies(headers):
+        choice = choose_scans(study, channels)
+        for scan in choice.scans:
+            first = next(iter(scan.values()))
+            case = DicomCase("", _shown(first.slices[0].header.source), None, scan=scan, rules=channels)
+            found.cases.append((_named_after(first.series), case))
+        found.cases += [(_named_after(each), _failure(each.headers[0].source, why)) for each, why in choice.failed]
+        unused.update(reason for _, reason in choice.unused)
+    left_out = [f"left out {reason}: {count}" for reason, count in unused.items()]
+    if not found.cases:
+        raise InputError(f"no DICOM series fits {', '.join(channels)}; give other scans or --rules", *left_out)
+    found.warnings += left_out
+    return found
+
+
+def _read_headers(path: Path) -> tuple[list[Header], list[tuple[str, str]]]:
+    headers = []
+    problems = []
+    for source in list_sources(path, lambda where, reason: problems.append((where, reason))):
+        try:
+            if header := read_header(source):
+                headers.append(header)
+        except DicomError as error:
+            problems.append((str(source), str(error)))
+    return headers, problems
+
+
+def _has_image_files(path: Path, plan: Plan) -> bool:
+    """Return whether an input has scans in other formats; the previews and icons of an export are none for 3D."""
+    try:
+        cases = find_scans([path], wanted_channels(plan.data))
+    except RefusedError:
+        return False
+    endings = {ending_of(file.name) for case in cases for file in case.files} - {""}
+    if len(plan.training.patch) == 3 and plan.training.patch[2] > 1:
+        endings -= set(PICTURES) - set(TIFF)
+    return bool(endings)
+
+
+def _studies(headers: list[Header]) -> Iterable[list[Series]]:
+    studies = defaultdict(list)
+    for series in group_series(headers):
+        info = series.info
+        studies[info.patient_id, info.study_uid or info.frame_of_reference or info.series_uid].append(series)
+    return studies.values()
+
+
+def _named_after(series: Series) -> Path:
+    """Return a series' only file, or its folder with the series' number."""
+    path = Path(os.path.commonpath([Path(str(header.source)).absolute() for header in series.headers])).resolve()
+    name = re.sub(r"(?i)\.(dcm|ima|zip)$", "", path.name)
+    if len(series.headers) > 1 and series.info.series_number.isdecimal():
+        name += f"_series{series.info.series_number}"
+    return path.parent / (name or "scan")
+
+
+def _shown(source: Source) -> dict[str, Volume]:
+    return {"": Volume(Path(str(source)))}
+
+
+def _failure(source: Source, reason: str) -> DicomCase:
+    return DicomCase("", _shown(source), None, fault=(Reason.CASE_UNREADABLE, reason))

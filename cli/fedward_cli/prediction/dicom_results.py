@@ -1,0 +1,73 @@
+"""Predict a DICOM scan, and write its DICOM-SEG."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from functools import partial
+from importlib.metadata import version
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
+
+import nibabel
+from numpy.typing import NDArray
+
+from fedward_cli.prediction.dicom_inputs import DicomCase
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.geometry import Layout
+from fedward_imaging.dicom.seg_writing import Algorithm, write_seg
+from fedward_imaging.importing.channels import read_channels
+from fedward_imaging.io.grids import Grid
+
+if TYPE_CHECKING:
+    from fedward_imaging.prediction.predictor import Prediction, Predictor
+
+
+def identify(weights: Path) -> Algorithm:
+    """Describe a model for the DICOM-SEG files that it makes."""
+    with weights.open("rb") as file:
+        return Algorithm(version("fedward"), hashlib.file_digest(file, "sha256").hexdigest())
+
+
+def predict_series(predictor: Predictor, case: DicomCase, algorithm: Algorithm, seg: Path) -> Prediction:
+    """Segment a scan, and write the result to `seg` on the slices of its first channel.
+
+    Raises:
+        DicomError: the series cannot be read.
+    """
+    if case.fault:
+        raise DicomError(case.fault[1])
+    stack = next(iter(case.scan.values()))
+    notes: list[str] = []
+    if not stack.series.info.study_uid:
+        notes.append("the series has no study UID, so a viewer may not connect the DICOM-SEG with it")
+    with TemporaryDirectory(prefix=".", dir=seg.parent) as scratch:
+        # Through NIfTI files, the network gets what it would get from an imported data set.
+        images = {name: Volume(Path(scratch, f"{number}.nii")) for number, name in enumerate(case.scan)}
+        for file, volume in zip(images.values(), read_channels(case.scan, case.rules), strict=True):
+            _save(file.path, volume.values, volume.grid)
+            notes += volume.notes
+        adjust = None if stack.layout.is_regular else partial(_as_on_slices, stack.layout)
+        prediction = predictor.predict(Case(case.name, images, None), adjust)
+
+        masks = ((region, prediction.grid.from_ras(mask())) for region, mask in prediction.masks.items())
+        draft = Path(scratch, "seg.dcm")
+        write_seg(draft, stack, masks, algorithm)
+        draft.replace(seg)
+    return replace(prediction, warnings=[*dict.fromkeys(notes), *prediction.warnings])
+
+
+def _save(path: Path, values: NDArray[Any], grid: Grid) -> None:
+    kind: Any = nibabel.Nifti1Image
+    image = kind(values, grid.affine)
+    image.set_qform(grid.affine, "scanner")
+    image.set_sform(grid.affine, "scanner")
+    image.header.set_xyzt_units("mm")
+    nibabel.save(image, path)
+
+
+def _as_on_slices(layout: Layout, labels: NDArray[Any]) -> NDArray[Any]:
+    """Keep only what the source slices can hold, so that label map, volumes and DICOM-SEG agree."""
+    return layout.to_grid(layout.to_slices(labels))

@@ -1,0 +1,98 @@
+"""`fedward predict` with DICOM in and DICOM-SEG out."""
+
+import hashlib
+import subprocess
+import sys
+from pathlib import Path
+
+import highdicom
+import numpy as np
+import pytest
+from PIL import Image
+from tests.dicom_files import write_series
+from tests.unit.cli import trained_models as models
+from tests.unit.cli.trained_models import predict, table, voxels
+from tests.unit.imaging.dicom.reading import OBLIQUE
+from tests.unit.node.trainer import program_agent as agent
+from tests.unit.node.trainer.brats_folders import save
+
+pytestmark = pytest.mark.torch
+
+IMAGE = np.rint(models.draw()[0])
+STUDY = {"StudyInstanceUID": "1.2.3", "FrameOfReferenceUID": "1.2.4"}
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def untrained(channels=("CT",), **training):
+    plan = models.organ_plan(channels, models.VALUES, activation="softmax", **training)
+    return models.deliver(Path("model"), plan, agent.create_model(plan, Path.cwd()))
+
+
+def label_map(path, series):
+    sources = [image.SOPInstanceUID for image in series]
+    numbers = highdicom.seg.segread(path).get_pixels_by_source_instance(
+        sources, combine_segments=True, assert_missing_frames_are_empty=True
+    )
+    assert len(np.unique(numbers)) > 1
+    return np.take([0, *models.ORGANS.values()], numbers.T)
+
+
+def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsys):
+    model = untrained(("t1", "t2"))
+    write_series("study", np.abs(IMAGE), OBLIQUE, "MR", SeriesDescription="ax T2", **STUDY)
+    series = write_series("study", IMAGE, OBLIQUE, "MR", SeriesDescription="ax T1", SeriesNumber=5, **STUDY)
+    save(Path("nifti/a_0000.nii.gz"), IMAGE, OBLIQUE)
+    save(Path("nifti/a_0001.nii.gz"), np.abs(IMAGE), OBLIQUE)
+    assert predict(model, "study", "--out=out") == 2
+    assert "--rules" in capsys.readouterr().err
+
+    Path("rules.yaml").write_text("channels: {t2: {description: '*t2'}, t1: {description: '*t1'}}")
+    assert predict(model, "study", "nifti", "--out=out", "--rules=rules.yaml") == 0
+    assert np.array_equal(label_map("out/study_series5.seg.dcm", series), voxels("out/a.nii.gz"))
+    seg = highdicom.seg.segread("out/study_series5.seg.dcm")
+    assert [segment.SegmentLabel for segment in seg.SegmentSequence] == list(models.REGIONS)
+    assert seg.ReferencedSeriesSequence[0].SeriesInstanceUID == series[0].SeriesInstanceUID
+    assert seg.DeviceSerialNumber == hashlib.sha256((model / "model.safetensors").read_bytes()).hexdigest()
+
+
+def test_importing_the_seg_of_a_tilted_series_gives_the_same_voxels():
+    tilted = OBLIQUE.copy()
+    tilted[:, 2] += 0.3 * tilted[:, 1]
+    write_series("export/ct", IMAGE, tilted)
+    assert predict(untrained(), "export/ct", "--out=export/out") == 0
+    Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}")
+    fedward = Path(sys.executable).with_name("fedward")
+    subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml"], check=True)
+    (imported,) = Path("data/labelsTr").iterdir()
+    expected = voxels("export/out/ct_series1.nii.gz")
+    assert expected.any()
+    assert np.array_equal(np.take([0, *models.ORGANS.values()], voxels(imported)), expected)
+
+
+def test_a_broken_series_fails_alone_and_scouts_and_previews_are_left_out():
+    write_series("export/good", IMAGE, **STUDY)
+    write_series("export/scout", IMAGE[:, :, 0], ImageType=r"ORIGINAL\PRIMARY\LOCALIZER", **STUDY)
+    Path(write_series("export/gap", IMAGE, **STUDY)[5].filename).unlink()
+    Image.new("L", (8, 8)).save("export/preview.jpg")
+    assert predict(untrained(), "export", "--out=out") == 1
+    assert {path.name for path in Path("out").iterdir()} == {
+        "good_series1.nii.gz",
+        "good_series1.seg.dcm",
+        "volumes.csv",
+    }
+    notes = {row["case"]: row["note"] for row in table(Path("out"))}
+    assert set(notes) == {"gap_series1", "good_series1"}
+    assert "slices are missing" in notes["gap_series1"]
+
+
+def test_a_radiograph_gives_what_its_png_gives():
+    picture = (IMAGE[:, :, 8] + 1200).astype(np.uint16)
+    series = write_series("export", picture, modality="DX")
+    Path(series[0].filename).rename("chest.dcm")
+    Image.fromarray(picture.T).save("same.png")
+    assert predict(untrained(("xray",), patch=[16, 16]), "chest.dcm", "same.png", "--out=out") == 0
+    assert np.array_equal(label_map("out/chest.seg.dcm", series)[:, :, 0].T, Image.open("out/same.png"))

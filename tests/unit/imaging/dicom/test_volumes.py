@@ -1,0 +1,258 @@
+"""Series with the quirks of scanners and exports: each gives the volume that was written, or a reason."""
+
+import shutil
+import zipfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+from pydicom import uid
+from tests.dicom_files import item, save, write_series
+from tests.unit.imaging.dicom.reading import OBLIQUE, series_in, stack_in, volume_in
+
+from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.files import Member
+from fedward_imaging.dicom.headers import read_header
+from fedward_imaging.dicom.series import group_series
+from fedward_imaging.dicom.stacks import choices, select_stack
+from fedward_imaging.dicom.volumes import read_volume, resample
+
+VALUES = np.random.default_rng(0).integers(0, 4000, (7, 5, 6))
+ONE_SERIES = {"SeriesInstanceUID": "1.2.3", "StudyInstanceUID": "1.2.4", "FrameOfReferenceUID": "1.2.5"}
+
+
+def ramp(affine, shape):
+    """A function of the place in the patient that interpolation reproduces."""
+    return (np.moveaxis(np.indices(shape), 0, -1) @ affine[:3, :3].T + affine[:3, 3]) @ (3, -5, 7)
+
+
+def write_at(folder, depths, **attributes):
+    values = np.ones((3, 2, 1)) * depths * 100
+    return write_series(folder, values, ImagePositionPatient=lambda index: [0, 0, depths[index]], **attributes)
+
+
+def test_slices_are_ordered_by_position_and_rescaled_one_by_one(tmp_path):
+    write_series(
+        tmp_path,
+        VALUES,
+        OBLIQUE,
+        InstanceNumber=lambda i: i * 5 % 6,
+        RescaleSlope=lambda i: 1 + i / 2,
+        RescaleIntercept=-9,
+    )
+    volume = volume_in(tmp_path)
+    assert np.array_equal(volume.values, VALUES * (1 + np.arange(6) / 2) - 9)
+    np.testing.assert_allclose(volume.grid.affine, OBLIQUE, atol=1e-5)
+
+
+@pytest.mark.parametrize(
+    ("modality", "attributes", "expected"),
+    [
+        ("MR", {"PixelRepresentation": 0}, [1, 4095, 65535]),
+        ("MR", {"BitsStored": 12}, [1, -1, -1]),
+        ("CT", {"PixelRepresentation": 0, "RescaleIntercept": -1024}, [-1023, 3071, 64511]),
+        ("CR", {"PixelRepresentation": 0, "BitsStored": 12, "PhotometricInterpretation": "MONOCHROME1"}, [4094, 0, 0]),
+        ("PT", {"PhotometricInterpretation": "MONOCHROME1"}, [1, 4095, -1]),
+    ],
+)
+def test_stored_bits_become_values(tmp_path, modality, attributes, expected):
+    write_series(tmp_path, np.array([[1, 4095, -1]]), modality=modality, **attributes)
+    assert volume_in(tmp_path).values.ravel().tolist() == expected
+
+
+def test_a_modality_lut_is_applied(tmp_path):
+    table = item(LUTDescriptor=[3, 10, 16], LUTData=np.array([5, 50, 50000], "<u2").tobytes())
+    write_series(tmp_path, np.array([[0, 11, 12, 99]]), modality="DX", ModalityLUTSequence=[table])
+    assert volume_in(tmp_path).values.ravel().tolist() == [5, 50, 50000, 50000]
+
+
+@pytest.mark.parametrize("shear", [(0, 0.7), (-0.4, -1.3)])
+def test_tilt_is_corrected(tmp_path, shear):
+    affine = OBLIQUE.copy()
+    affine[:, 2] += affine[:, :2] @ shear
+    write_series(tmp_path, ramp(affine, (24, 22, 5)), affine)
+    volume = volume_in(tmp_path)
+    np.testing.assert_allclose(volume.grid.affine[:, :3], OBLIQUE[:, :3], atol=1e-5)
+    assert np.abs(volume.values - ramp(volume.grid.affine, volume.grid.shape))[8:-8, 8:-8].max() < 0.05
+
+
+def test_a_channel_is_resampled_by_its_place(tmp_path):
+    fine = np.diag([0.5, -0.5, 1, 1])
+    fine[:, 3] = OBLIQUE @ (10, 10, 3, 1)
+    write_series(tmp_path / "a", ramp(OBLIQUE, (24, 22, 9)), OBLIQUE)
+    write_series(tmp_path / "b", VALUES, fine)
+    grid = stack_in(tmp_path / "b").grid
+    assert np.abs(resample(volume_in(tmp_path / "a"), grid).values - ramp(grid.affine, grid.shape)).max() < 0.05
+
+
+@pytest.mark.parametrize("depths", [[0, 2, 4, 6, 10, 14, 18], [0, 4, 8, 9, 16, 23, 30], [0, 2, 4, 7, 9, 11]])
+def test_uneven_gaps_are_resampled(tmp_path, depths):
+    write_at(tmp_path, depths)
+    volume = volume_in(tmp_path)
+    planes = np.arange(volume.grid.shape[2]) * volume.grid.affine[2, 2]
+    assert planes[-1] == pytest.approx(depths[-1])
+    np.testing.assert_allclose(volume.values[0, 0], planes * 100, atol=1)
+    assert "uneven" in volume.notes[0]
+
+
+def test_rounded_positions_are_even(tmp_path):
+    write_at(tmp_path, [round(0.625 * index, 1) for index in range(9)])
+    assert not stack_in(tmp_path).notes
+
+
+@pytest.mark.parametrize(
+    ("depths", "numbers"),
+    [
+        ([0, 1, 3], [1, 2, 4]),
+        ([0, 1, 2, 4, 5], [1, 2, 3, 4, 5]),
+        ([0, 1, 2, 4, 6, 8], [9, 8, 7, 5, 3, 1]),
+        ([0, 1, 2, 4, 6, 7], [None] * 6),
+        ([0, 1, 2, 4, 6, 7], [1, 2, 3, 4, 5, 6]),
+        ([0, 2, 4, 6], [1, 3, 5, 7]),
+    ],
+)
+def test_missing_slices_are_refused(tmp_path, depths, numbers):
+    write_at(tmp_path, depths, InstanceNumber=numbers.__getitem__)
+    with pytest.raises(DicomError, match="slices are missing"):
+        stack_in(tmp_path)
+
+
+def test_copies_scouts_and_other_files_are_left_out_even_in_a_zip(tmp_path):
+    export = tmp_path / "export"
+    write_series(export / "a", VALUES, **ONE_SERIES)
+    shutil.copytree(export / "a", export / "copy")
+    write_series(export / "new-uids", VALUES[:, :, :2], **ONE_SERIES)
+    write_series(export, VALUES[:, :, 3], ImageType=["ORIGINAL", "PRIMARY", "LOCALIZER"], **ONE_SERIES)
+    write_series(export, VALUES[:, :, 3], ImageOrientationPatient=[0, 1, 0, 0, 0, -1], **ONE_SERIES)
+    (export / "README").write_text("no DICOM\n" * 30)
+    archive = Path(shutil.make_archive(export, "zip", export))
+    with zipfile.ZipFile(archive) as opened:
+        (series,) = group_series(filter(None, (read_header(Member(archive, name)) for name in opened.namelist())))
+    assert np.array_equal(read_volume(select_stack(series)).values, VALUES)
+
+
+@pytest.mark.parametrize(
+    ("keyword", "written", "selector", "values"),
+    [
+        ("EchoTime", (9, 80), "echo", [1, 2]),
+        ("DiffusionBValue", (0, 800), "bValue", [0, 800]),
+        ("SequenceName", ("*ep_b50t", "*ep_b1000t"), "bValue", [50, 1000]),
+        ("AcquisitionTime", ("095959", "100001"), "timePoint", [1, 2]),
+        ("AcquisitionNumber", (3, 7), "timePoint", [1, 2]),
+        ("ImageType", (r"ORIGINAL\PRIMARY\M", r"ORIGINAL\PRIMARY\P"), "component", ["magnitude", "phase"]),
+    ],
+)
+def test_one_of_several_volumes_must_be_selected(tmp_path, keyword, written, selector, values):
+    for offset, value in enumerate(written):
+        write_series(tmp_path, VALUES + offset, modality="MR", **ONE_SERIES, **{keyword: value})
+    assert choices(series_in(tmp_path)) == {selector: values}
+    with pytest.raises(DicomError, match=f"select one .* {selector}"):
+        stack_in(tmp_path)
+    with pytest.raises(DicomError, match=f"has no {selector} 5"):
+        stack_in(tmp_path, **{selector: 5})
+    for offset, value in enumerate(values):
+        assert np.array_equal(volume_in(tmp_path, **{selector: value}).values, VALUES + offset)
+
+
+def test_consecutive_acquisitions_are_one_volume(tmp_path):
+    write_series(tmp_path, VALUES, AcquisitionNumber=lambda index: index // 2)
+    assert np.array_equal(volume_in(tmp_path).values, VALUES)
+
+
+@pytest.mark.parametrize("numbers", [(1, 2), (None, None)])
+def test_two_passes_over_the_same_part_are_not_interleaved(tmp_path, numbers):
+    write_at(tmp_path, [0, 5, 10, 15], AcquisitionNumber=numbers[0], **ONE_SERIES)
+    write_at(tmp_path, [2.2, 7.2, 12.2, 17.2], AcquisitionNumber=numbers[1], **ONE_SERIES)
+    with pytest.raises(DicomError, match=r"2 acquisitions|several scans"):
+        stack_in(tmp_path)
+
+
+def test_an_enhanced_file_has_position_rescale_and_echo_for_each_frame(tmp_path):
+    frames = [
+        item(
+            PlanePositionSequence=[item(ImagePositionPatient=[0, 0, -(index // 2)])],
+            MREchoSequence=[item(EffectiveEchoTime=10 + index % 2)],
+            PixelValueTransformationSequence=[item(RescaleSlope=index, RescaleIntercept=0)],
+        )
+        for index in range(6)
+    ]
+    pixels = VALUES.T.astype("<i2").tobytes()
+    write_series(
+        tmp_path,
+        VALUES[:, :, 0],
+        None,
+        "MR",
+        NumberOfFrames=6,
+        PerFrameFunctionalGroupsSequence=frames,
+        PixelData=pixels,
+    )
+    assert np.array_equal(volume_in(tmp_path, echo=2).values, VALUES[:, :, ::-2] * (5, 3, 1))
+
+
+@pytest.mark.parametrize(
+    ("attributes", "reason"),
+    [
+        ({"ImageType": r"ORIGINAL\PRIMARY\M\MOSAIC"}, "mosaic"),
+        ({"ImageType": r"ORIGINAL\PRIMARY\LOCALIZER"}, "scout"),
+        ({"Rows": 60000, "Columns": 60000}, "limit"),
+        ({"Columns": 3}, "another size"),
+        ({"PixelSpacing": None}, "no pixel spacing"),
+        ({"PixelSpacing": lambda index: [1, 1 + index // 5]}, "differ"),
+        ({"ImageOrientationPatient": [0] * 6}, "orientation"),
+        ({"ImagePositionPatient": lambda index: [0, 0, index] if index else None}, "no position"),
+        ({"PatientID": lambda index: str(index // 3)}, "several patients"),
+        ({"RescaleIntercept": lambda index: -1024 if index else None}, "rescale"),
+    ],
+)
+def test_a_series_that_would_be_distorted_is_refused(tmp_path, attributes, reason):
+    write_series(tmp_path, VALUES, **attributes)
+    with pytest.raises(DicomError, match=reason):
+        volume_in(tmp_path)
+
+
+@pytest.mark.parametrize("syntax", [None, uid.RLELossless, uid.JPEGLSLossless])
+def test_a_last_slice_that_is_cut_anywhere_is_noticed(tmp_path, syntax):
+    last = write_series(tmp_path, np.ones((16, 16, 2)))[-1]
+    if syntax:
+        last.compress(syntax)
+    path = Path(save(last).filename)
+    whole = path.read_bytes()
+    for length in range(132, len(whole) - 8, 7):
+        path.write_bytes(whole[:length])
+        with pytest.raises(DicomError, match="cut short"):
+            volume_in(tmp_path)
+
+
+def write_pet(folder, injection=None, **attributes):
+    """70 kg, 140 MBq and one half-life: 1,000 Bq/ml is an SUV of 1."""
+    drug = {"RadionuclideTotalDose": 140e6, "RadionuclideHalfLife": 3600, "RadiopharmaceuticalStartTime": "090000"}
+    usual = {"Units": "BQML", "PatientWeight": 70, "DecayCorrection": "START", "SeriesTime": "100000"}
+    usual["RadiopharmaceuticalInformationSequence"] = [item(**drug | (injection or {}))]
+    write_series(folder, VALUES, modality="PT", **usual | attributes)
+
+
+@pytest.mark.parametrize(
+    ("injection", "attributes"),
+    [
+        ({}, {"AcquisitionTime": "100300"}),
+        ({}, {"SeriesTime": "150000", "AcquisitionTime": lambda index: f"100{5 - index}00"}),
+        ({"RadiopharmaceuticalStartTime": "233000"}, {"SeriesTime": "003000"}),
+        ({"RadionuclideTotalDose": 70}, {"DecayCorrection": "ADMIN"}),
+        ({"RadiopharmaceuticalStartDateTime": "19990101090000"}, {"SeriesDate": "20240506"}),
+        (
+            {"RadiopharmaceuticalStartDateTime": "20240503100000", "RadionuclideHalfLife": 259200},
+            {"SeriesDate": "20240506"},
+        ),
+    ],
+)
+def test_pet_becomes_suv(tmp_path, injection, attributes):
+    write_pet(tmp_path, injection, **attributes)
+    np.testing.assert_allclose(volume_in(tmp_path).values, VALUES / 1000, rtol=1e-6)
+
+
+@pytest.mark.parametrize("attributes", [{"PatientWeight": None}, {"Units": "CNTS"}, {"SeriesTime": "080000"}])
+def test_pet_without_suv_is_read_only_on_request(tmp_path, attributes):
+    write_pet(tmp_path, **attributes)
+    with pytest.raises(DicomError, match="SUV"):
+        volume_in(tmp_path)
+    assert np.array_equal(read_volume(stack_in(tmp_path), suv=False).values, VALUES)
