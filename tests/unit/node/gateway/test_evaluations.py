@@ -1,0 +1,111 @@
+"""What leaves of per-patient sums, histograms and tests."""
+
+import numpy as np
+import pytest
+from tests.unit.node.factories import SITE, refusal_of
+
+from fedward_protocol.estimates.histograms import Histogram, histograms
+from fedward_protocol.estimates.means import Moments, summarise
+from fedward_protocol.job_token import EvaluationLimits
+from fedward_protocol.plan import Data, Evaluation
+from fedward_protocol.reasons import Reason
+from fedward_protocol.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+MEANS = {name: pb.MeanMetric(sum=3, count=6) for name in ("auc", "dice", "hd95")}
+SIX = summarise([0, 1, 0, 1, 0, 1])
+BINARY = histograms(np.linspace(0.1, 0.9, 24), np.arange(24) % 2)
+
+
+@pytest.fixture
+async def study(site):
+    evaluation = Evaluation(metric="dice", train_alone=True)
+    site.plan = site.plan.model_copy(
+        update={"data": Data(dataset="brats", test_fraction=0.2), "evaluation": evaluation}
+    )
+    return site
+
+
+async def answer(site, summaries, *, asked=True, test=True, digest=bytes(32), **token):
+    call = await site.connect(site.hello(training_cases=50), **token)
+    await site.hub.receive("hello")
+    site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(digest=digest), test=asked)))
+    await call.read()
+    evaluation = pb.Evaluation(model_digest=digest, metrics=MEANS, summaries=summaries.message(), test=test)
+    await call.write(pb.SiteMessage(evaluation=evaluation))
+    return call
+
+
+async def leaving(site, summaries, **options):
+    """Return the evaluation that the hub receives, or None."""
+    call = await answer(site, summaries, **options)
+    await call.write(pb.SiteMessage(heartbeat=pb.Heartbeat()))
+    message = await site.hub.received.get()
+    call.cancel()
+    return message.evaluation if message.HasField("evaluation") else None
+
+
+async def test_sums_need_enough_patients_however_many_cases_they_have(study):
+    moments = {"dice": summarise([1, 1, 0, 0, 0, 1], "aabcde"), "hd95": summarise([0.5] * 6, "aaabbb")}
+    left = await leaving(study, Summaries(moments, gains=moments), min_cases=5)
+    assert set(left.summaries.moments) == set(left.summaries.gains) == set(left.metrics) - {"auc"} == {"dice"}
+    assert left.metrics["dice"].sum / 6 == pytest.approx(2 / 5)  # 3 - 2 would be patient a's score
+    (record,) = study.audit.of("evaluation")
+    assert (record["split"], record["moments"]) == ("test", {"dice": [5, 6, 2, 2, 2]})
+
+
+async def test_small_cells_of_an_update_are_merged_and_recorded(connected_site, hub, make_update):
+    update = make_update()
+    update.header.samples = 50
+    update.header.report.summaries.CopyFrom(Summaries(histograms=BINARY).message())
+    await connected_site.submit(update, min_cases=5)
+    assert [cell.patients for cell in hub.headers[0].report.summaries.histograms["1"].positive.cells] == [5, 7]
+    (record,) = connected_site.audit.of("update")
+    assert [cell[1] for cell in record["histograms"]["1"]["positive"]["cells"]] == [5, 7]
+
+
+async def test_a_rare_class_does_not_follow_from_the_other_classes(study):
+    labels = [0] * 20 + [1] * 8 + [2]
+    given = histograms(np.random.default_rng(0).dirichlet([1, 1, 1], len(labels)), labels)
+    left = await leaving(study, Summaries(histograms=given), min_cases=5)
+    assert [each == Histogram() for each in Summaries.read(left.summaries).histograms.values()] == [False, True, True]
+    assert "auc" not in left.metrics
+
+
+async def test_a_policy_caps_metrics_and_withholds_summaries(study):
+    limits = EvaluationLimits(max_metrics=1, max_classes=0, intervals=False, train_alone=False)
+    left = await leaving(study, Summaries({"dice": SIX}, BINARY, {"dice": SIX}), evaluation=limits)
+    assert (list(left.metrics), left.HasField("summaries")) == (["dice"], False)
+
+
+@pytest.mark.parametrize(
+    "summaries",
+    [
+        Summaries({"other": SIX}),
+        Summaries({"dice": Moments(6, 6, float("nan"))}),
+        Summaries(histograms={"Ann Smith": BINARY["1"]}),
+        Summaries(histograms={str(number): Histogram() for number in range(257)}),
+    ],
+)
+async def test_invalid_summaries_are_not_sent(study, hub, summaries):
+    assert await refusal_of((await answer(study, summaries)).read()) is Reason.BAD_METRICS
+    assert hub.received.empty()
+
+
+async def test_only_one_model_is_tested_even_after_a_restart(study):
+    assert await leaving(study, Summaries())
+    await study.restart()
+    assert await leaving(study, Summaries(), digest=bytes(range(32))) is None
+    assert await leaving(study, Summaries())
+
+
+@pytest.mark.parametrize("asked", [True, False])
+async def test_an_answer_of_the_other_split_is_dropped(study, asked):
+    assert await leaving(study, Summaries(), asked=asked, test=not asked) is None
+
+
+async def test_an_external_site_releases_neither_validation_nor_updates(site, hub, make_update):
+    site.plan = site.plan.model_copy(update={"evaluation": Evaluation(external_sites=(SITE,))})
+    assert await leaving(site, Summaries(), asked=False, test=False) is None
+    assert (await site.submit(make_update())).refusal.reason == Reason.PLAN_MISMATCH
+    assert hub.headers == []

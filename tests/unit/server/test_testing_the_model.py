@@ -1,0 +1,66 @@
+"""Selecting a model by AUC, and the test that follows."""
+
+import pytest
+from tests.unit.server.metrics.simulated_job import SimulatedJob
+
+from fedward_protocol.estimates.histograms import histograms
+from fedward_protocol.plan import Data, Evaluation, Model
+from fedward_protocol.summaries import Summaries
+from fedward_server import events
+from fedward_server.decide import Wait, decide
+from fedward_server.messages import instruction_for
+
+
+def test_the_auc_is_that_of_all_cases_together():
+    job = SimulatedJob(rounds=0, metric="auc").start()
+    for site, scores in (("east", [0.1, 0.2]), ("north", [0.8, 0.9])):
+        summaries = Summaries(histograms=histograms(scores, [0, 1])).message().SerializeToString()
+        perfect = {"auc": events.Mean(sum=2, count=2)}
+        job.record(events.SiteEvaluated, site=site, round=0, metrics=perfect, seconds=0, summaries=summaries)
+    job.record(events.JobCompleted, missing=())
+    assert (job.state.scores, job.state.best_score) == ({"auc": 0.75}, 0.75)
+
+
+@pytest.mark.parametrize(
+    ("name", "suffix"), [("auc", "_mean_of_sites"), ("valAUROC", "_mean_of_sites"), ("glaucoma", "")]
+)
+def test_a_mean_of_aucs_is_named_so(name, suffix):
+    job = SimulatedJob(metric=name).start()
+    job.submit("east", {name: (1, 1)})
+    job.submit("north", {name: (0.5, 1)})
+    job.close()
+    assert job.state.scores == {name + suffix: 0.75}
+    assert job.sample("best_score", metric=name + suffix) == 0.75
+
+
+def selected(**changes):
+    """Return a job of three rounds whose first was the best."""
+    job = SimulatedJob()
+    job.plan = job.plan.model_copy(update={"data": Data(dataset="data", test_fraction=0.2), **changes})
+    job.restart()
+    job.start()
+    for dice in (0.1, 0.9, 0.5):
+        for site in job.plan.training_sites:
+            job.submit(site, {"dice": (dice, 1)})
+        job.close()
+    job.now += 1000
+    job.take(decide(job.state, {}, job.now).event)
+    return job
+
+
+def test_the_best_model_is_tested_with_its_own_local_layers_and_once_over_all_attempts():
+    job = selected(model=Model(local=("head.*",)))
+    job.record(events.SiteTested, site="east", round=3, evaluation=b"")
+    job.record(events.AttemptStarted, attempt=2, plan=job.plan.digest())
+    asked = instruction_for(job.state, "north").evaluate
+    assert (asked.test, asked.model.round, asked.contributed_round) == (True, 1, 1)
+    assert instruction_for(job.state, "east").HasField("wait")
+
+
+def test_an_absent_external_site_delays_the_end_only_until_the_deadline():
+    job = selected(evaluation=Evaluation(metric="dice", external_sites=("east",), train_alone=True))
+    opened = job.now
+    assert decide(job.state, {"east": 0}, opened + 300) == Wait(opened + 6 * 110)
+    job.record(events.SiteTested, site="north", round=3, evaluation=b"")
+    assert decide(job.state, {"east": 0}, job.now) == Wait(opened + 110)
+    assert decide(job.state, {"east": 0}, opened + 110).event == events.JobCompleted(at=opened + 110, missing=("east",))
