@@ -52,7 +52,8 @@ async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, stat
     folder = state / plan.digest().hex()[:16] / "alone"
     # Alone there is no global model to stay close to, and every tensor is the site's own.
     training = plan.training.model_copy(update={"proximal": 0.0})
-    model = plan.model.model_copy(update={"local": ()})
+    trainable = plan.model.trainable and (*plan.model.trainable, *plan.model.local)
+    model = plan.model.model_copy(update={"local": (), "trainable": trainable})
     await federated.close(finished=True)
     program = federated.another(plan.model_copy(update={"training": training, "model": model}), folder / "program")
     try:
