@@ -41,6 +41,7 @@ def run(command: str, folder: Path, *more: str) -> str:
     ("example", "metric", "settings"),
     [
         ("classification/train.py", "accuracy", ()),
+        ("classification/study.py", "accuracy", ()),
         ("segmentation_3d/train.py", "dice", ()),
         ("spleen.yaml", "dice", ()),
         ("nnunet/train.py", "dice", ("--set=training.localSteps=2",)),

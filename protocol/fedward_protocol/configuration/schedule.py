@@ -59,6 +59,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
     recipe = _RECIPES[draft.effort]
     held_out = draft.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
+    held_out += draft.get("data.testFraction") or 0
     sizes = [site.patients if draft.is_private else site.cases for site in pool.sites.values()]
     samples = [max(1, round(size * (1 - held_out))) for size in sizes]
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
