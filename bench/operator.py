@@ -119,8 +119,10 @@ def heartbeats(federation: Federation, sites: list[str]) -> Iterator[None]:
 
     with ThreadPoolExecutor(1) as pool:
         pool.submit(beat)
-        yield
-        stopped.set()
+        try:
+            yield
+        finally:
+            stopped.set()
 
 
 def wait_for_sites(operator: Operator, count: int) -> None:

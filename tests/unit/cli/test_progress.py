@@ -142,3 +142,16 @@ def test_a_terminal_shows_what_a_site_does_in_one_word(stage, shown):
     view.close()
 
     assert re.search(rf"north +{shown}\s*$", screen.getvalue(), re.MULTILINE)
+
+
+def test_a_hundred_sites_fit_a_terminal_with_problems_and_awaited_sites_first():
+    states = ["Submitted"] * 98 + ["Training", "Lost"]
+    sites = tuple(SiteProgress(f"site-{number:02}", state) for number, state in enumerate(states))
+    screen = io.StringIO()
+    view = LiveTable(Console(file=screen, width=80, height=24, color_system=None))
+    view.show(replace(of_job(job()), sites=sites))
+    view.close()
+
+    assert len(screen.getvalue().splitlines()) < 24
+    assert re.findall(r"site-\d+", screen.getvalue())[:3] == ["site-99", "site-98", "site-00"]
+    assert "82 more: 82 Submitted" in screen.getvalue()

@@ -1,6 +1,7 @@
 """The trainer agent with a small program and a real gateway."""
 
 import asyncio
+import errno
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -369,3 +370,19 @@ async def test_chunks_of_a_model_keep_a_session_without_heartbeats_open(connecte
         with pytest.raises(TimeoutError):
             await listening
         monkeypatch.undo()
+
+
+@pytest.mark.parametrize("error", [RefusedError(Reason.STORAGE_FULL), OSError(errno.ENOSPC, "No space left on device")])
+async def test_a_round_that_meets_a_full_disk_is_repeated_without_a_new_instruction(site, hub, start, train, error):
+    errors = [error] * 4
+
+    class OnAFullDisk(AddOne):
+        async def run(self, task, report):
+            if errors:
+                raise errors.pop()
+            return await super().run(task, report)
+
+    hub.instruction = train()
+    start(site, OnAFullDisk())
+    await hub.until(lambda: hub.complete)
+    assert len(hub.certificates) == 1  # a reconnection would have repeated the instruction

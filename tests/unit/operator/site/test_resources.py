@@ -175,3 +175,12 @@ def test_pods_that_read_one_claim_prefer_one_node():
     assert (
         preference["podAffinityTerm"]["labelSelector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
     )
+
+
+def test_a_new_bandwidth_restarts_the_trainer_with_a_token_that_contains_it():
+    key = Ed25519PrivateKey.generate()
+    rules = policy(bandwidth={"uploadMbps": 20})
+    assert resources.basis_of(JOB, rules, ADMITTED) != resources.basis_of(JOB, policy(), ADMITTED)
+    secret = resources.token_secret(OWNER, JOB, rules, "0" * 32, key, SETTINGS, NOW)
+    found = verify(base64.b64decode(secret["data"]["job-token"]), key.public_key(), NOW, SETTINGS.site)
+    assert (found.bandwidth.upload_mbps, found.bandwidth.download_mbps) == (20, None)
