@@ -20,8 +20,9 @@ pytestmark = pytest.mark.process
 
 PREPARE = """
 import json, pathlib, sys, types
-import hospital, toy_trainer
-folder, *addresses = sys.argv[1:]
+import hospital, toy_federation, toy_trainer
+folder, encoding, *addresses = sys.argv[1:]
+toy_federation.JOB += "  transport: {encoding: %s}" % encoding
 made = hospital.Hospital(pathlib.Path(folder), types.SimpleNamespace(reserve=addresses.pop), rounds=2)
 toy_trainer.initialise(made.attempt.plan, made.out.initial)
 toy_trainer.Arithmetic("north").train(
@@ -33,7 +34,8 @@ print(json.dumps([each.argv for each in started]))
 """
 
 
-def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path):
+@pytest.mark.parametrize(("encoding", "tolerance"), [("fp32", 1e-5), ("int8", 1e-3)])
+def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path, encoding, tolerance):
     old_tests = releases.unpacked("91788e6") / "tests/process"
     new = environment(1)
     old = new | {"PYTHONPATH": releases.environment("91788e6")["PYTHONPATH"], "HELD_ROUNDS": str(tmp_path)}
@@ -46,8 +48,9 @@ def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path):
             stack.callback(process.kill)
             return process
 
-        prepare = [sys.executable, "-c", PREPARE, tmp_path, *(ports.reserve() for _ in range(4))]
+        prepare = [sys.executable, "-c", PREPARE, tmp_path, encoding, *(ports.reserve() for _ in range(4))]
         *servers, trainer = json.loads(subprocess.check_output(prepare, env=old, cwd=old_tests))
+        assert out.read_plan().transport.encoding == encoding
         initial = load_file(out.initial)["a"]
         fcntl.flock(second_round, fcntl.LOCK_EX)
         running = [start(argv, old) for argv in servers]
@@ -66,7 +69,7 @@ def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path):
 
     second_step = load_file(tmp_path / "second-step")["a"] - initial
     expected = first + 0.5 * (first - initial) + second_step
-    np.testing.assert_allclose(load_file(out.aggregator / "models/00002.safetensors")["a"], expected, atol=1e-5)
+    np.testing.assert_allclose(load_file(out.aggregator / "models/00002.safetensors")["a"], expected, atol=tolerance)
     (kept,) = out.gateway("north").glob("models/*/model.safetensors")
     assert kept.read_bytes() in [path.read_bytes() for path in out.aggregator.glob("models/*")]
     after = verify(out.audit("north"), before.head)

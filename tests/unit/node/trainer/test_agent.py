@@ -137,13 +137,24 @@ async def test_an_update_has_the_difference_of_weights_and_the_metrics(
     assert program.finished is True
 
 
-async def test_updates_are_sent_to_filters_in_full_precision(make_site, hub, start, train):
+async def test_updates_are_sent_to_filters_in_full_precision(make_site, hub, start, train, tmp_path):
     site = await make_site(filters=(NormClip(name="normClip", max_norm=1.0),), encoding="fp16")
     hub.instruction = train()
     start(site)
     await hub.until(lambda: hub.complete)
     (header,) = hub.complete.values()
-    assert header.release.nbytes_in > 1.9 * header.nbytes
+    (own,) = tmp_path.glob("trainer/*/updates/1.safetensors")
+    assert own.stat().st_size > 1.9 * header.nbytes
+
+
+async def test_a_hospitals_own_filters_also_get_full_precision(make_site, hub, start, train, tmp_path):
+    site = await make_site(required_filters=(NormClip(name="normClip", max_norm=1.0),), encoding="fp16")
+    hub.instruction = train()
+    start(site)
+    await hub.until(lambda: hub.complete)
+    (header,) = hub.complete.values()
+    (own,) = tmp_path.glob("trainer/*/updates/1.safetensors")
+    assert own.stat().st_size > 1.9 * header.nbytes
 
 
 async def test_the_first_step_is_reported_without_waiting_for_a_heartbeat(site, hub, start, train, program):

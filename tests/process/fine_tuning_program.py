@@ -1,0 +1,28 @@
+"""A program with a frozen backbone, a head with two names, and a tensor that it unfreezes in round 3."""
+
+import numpy as np
+
+import fedward
+
+HEAD = 20_000
+
+
+def initial_model():
+    drawn = np.random.default_rng(0)
+    sizes = {"backbone": 20 * HEAD, "head": HEAD, "late": HEAD, "own": HEAD}
+    model = {name: drawn.standard_normal(size, np.float32) for name, size in sizes.items()}
+    return model | {"tied": model["head"]}
+
+
+def step(site, number):
+    return np.random.default_rng([number, *site.encode()]).standard_normal(HEAD, np.float32) / 100
+
+
+if __name__ == "__main__":
+    model = initial_model()
+    federation = fedward.connect(model)
+    for task in federation:
+        task.load(model)
+        for name in ("head", "own", "late") if task.round >= 3 else ("head", "own"):
+            model[name] += step(federation.site + name, task.round)
+        task.submit(model, 100, {"dice": task.round / 10 if task.trains else 1.0})

@@ -1,0 +1,104 @@
+"""Only what changes travels, also beside sites and hubs of an earlier release."""
+
+import subprocess
+from contextlib import ExitStack
+from datetime import UTC, datetime
+from pathlib import Path
+
+import numpy as np
+import pytest
+import yaml
+from safetensors.numpy import load_file
+from tests import releases
+from tests.process import fine_tuning_program
+from tests.process.fine_tuning_program import HEAD, initial_model, step
+from tests.process.toy_federation import SITES, documents, federate
+
+from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.processes import Addresses, Commands, Ports
+from fedward_cli.plan import plan_document
+from fedward_cli.results import read_rounds
+from fedward_cli.runs.folder import Folder, begin
+from fedward_server.journal import read_events
+
+pytestmark = pytest.mark.process
+
+PROGRAM = Path(fine_tuning_program.__file__)
+SETTINGS = (f"model.script.entry={PROGRAM.name}", "model.local=[own]", "aggregation.serverMomentum=0")
+ALONE = ("sites.names=[north]", "rounds.minSites=1")
+HEAD_NBYTES = 4 * HEAD
+
+
+def run_mixed(folder, old, *settings):
+    """Run a job whose `old` processes are of 6f818f8; return its last model and the updates of round 2."""
+    job = documents(folder, (*SETTINGS, *settings), PROGRAM)
+    out = Folder(folder / "out")
+    out.make()
+    attempt = begin(out, job)
+    sites = attempt.plan.sites
+    earlier = {"PYTHONPATH": releases.environment("6f818f8")["PYTHONPATH"]}
+    with Ports() as ports, ExitStack() as stack:
+
+        def start(command):
+            variables = command.environment | (earlier if command.name in old else {})
+            process = stack.enter_context(subprocess.Popen(command.argv, env=variables))
+            stack.callback(process.kill)
+            return process
+
+        probes = {name: ports.reserve() for name in ("aggregator", *(f"gateway-{site}" for site in sites))}
+        addresses = Addresses(ports.reserve(), {site: ports.reserve() for site in sites}, probes)
+        issue_certificates(out, attempt.plan, datetime.now(UTC))
+        write_job_tokens(out, job, attempt, addresses.aggregator, datetime.now(UTC))
+        commands = Commands(out, attempt, addresses)
+        for command in (commands.initialise(), commands.aggregator(), *map(commands.gateway, sites)):
+            start(command)
+        for trainer in [start(commands.trainer(site, job.data_folder(site))) for site in sites]:
+            assert trainer.wait() == 0
+    arrived = [event for event in read_events(out.aggregator / "journal.db") if event.kind == "UpdateArrived"]
+    return out.aggregator / "models/00003.safetensors", {each.site: each for each in arrived if each.round == 2}
+
+
+def check_model(path, sites, tolerance=1e-5):
+    expected = initial_model()
+    for name, number in (("head", 1), ("head", 2), ("head", 3), ("late", 3)):
+        expected[name] += np.mean([step(site + name, number) for site in sites], axis=0)
+    model = load_file(path)
+    for name, values in expected.items():
+        np.testing.assert_allclose(model[name], values, rtol=0, atol=0 if name in ("backbone", "own") else tolerance)
+
+
+def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path):
+    model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "gateway-north"})
+    check_model(model, SITES)
+    assert updates["east"].nbytes == updates["north"].nbytes > 24 * HEAD_NBYTES
+    assert updates["south"].nbytes == pytest.approx(HEAD_NBYTES, rel=0.01)
+    assert updates["south"].nbytes_down == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
+
+
+def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_path):
+    model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "trainer-north"}, "aggregation.secure=true")
+    check_model(model, SITES)
+    assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
+    assert len({update.release.nbytes_in for update in updates.values()}) == 1
+
+
+def test_a_new_site_works_with_an_old_hub(tmp_path):
+    model, _ = run_mixed(tmp_path, {"aggregator"}, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
+    check_model(model, ["north"])
+
+
+def test_int8_takes_a_quarter_in_both_directions_as_planned(tmp_path):
+    settings = (*SETTINGS, *ALONE, "transport.encoding=int8", "model.trainable=[head, tied, late]")
+    assert federate(tmp_path, overrides=settings, program=PROGRAM).state == "Completed"
+    check_model(tmp_path / "out/model.safetensors", ["north"], tolerance=1e-3)
+    _, second, third, _ = read_rounds(tmp_path / "out")
+    assert second.nbytes_up == second.nbytes_down == pytest.approx(HEAD_NBYTES / 4, rel=0.03)
+    planned = yaml.safe_load(plan_document(documents(tmp_path, settings, PROGRAM)))["traffic"]
+    assert planned["uploadPerSiteAndRound"] == planned["downloadPerSiteAndRound"] == "40.6 kB"
+    assert third.nbytes_up == pytest.approx(40_600, rel=0.01)
+
+
+def test_changing_a_tensor_that_is_not_trainable_fails_the_job(tmp_path):
+    result = federate(tmp_path, overrides=(*SETTINGS, *ALONE, "model.trainable=[head, tied]"), program=PROGRAM)
+    assert result.state == "Failed"
+    assert "training changed late; add it to model.trainable" in result.model_dump_json()

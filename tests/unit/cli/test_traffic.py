@@ -1,0 +1,32 @@
+"""The estimate of `fedward plan` for a torch model with frozen and tied parameters."""
+
+import pytest
+import torch
+from tests.process.toy_federation import documents
+
+from fedward import tensor_roles
+from fedward.models import arrays_of
+from fedward_cli.traffic import FirstModel, traffic
+from fedward_protocol.tensors import write_tensors
+
+NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
+
+
+@pytest.mark.parametrize(
+    ("settings", "up", "down", "warns"),
+    [
+        ((), "40.0 kB", "40.0 kB", False),
+        (("transport.encoding=fp16",), "20.0 kB", "40.0 kB", False),
+        ((NOISE,), "480.0 kB", "480.2 kB", True),
+        ((NOISE, 'model.trainable=["[12].*"]'), "80.0 kB", "80.0 kB", False),
+        (("aggregation.secure=true",), "480.0 kB", "40.0 kB", True),
+    ],
+)
+def test_frozen_and_tied_parameters_count_only_with_noise_or_masks(tmp_path, monkeypatch, settings, up, down, warns):
+    head = torch.nn.Linear(100, 100, bias=False)
+    model = torch.nn.Sequential(torch.nn.Linear(1000, 100, bias=False).requires_grad_(False), head, head)
+    monkeypatch.setenv(tensor_roles.VARIABLE, str(tmp_path / "roles"))
+    tensor_roles.write_roles(model)
+    write_tensors(tmp_path / "model", arrays_of(model))
+    shown = traffic(documents(tmp_path, settings).plan(), FirstModel.read(tmp_path / "model", tmp_path / "roles"), {})
+    assert (shown["uploadPerSiteAndRound"], shown["downloadPerSiteAndRound"], "warning" in shown) == (up, down, warns)
