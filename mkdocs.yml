@@ -26,6 +26,7 @@ nav:
       - Run a site: hospital-admin.md
       - One server without Kubernetes: one-server.md
       - GPUs: gpus.md
+      - Slow links and many sites: links.md
       - Upgrade: upgrading.md
       - Images: images.md
       - Monitoring: monitoring.md
