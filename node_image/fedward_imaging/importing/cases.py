@@ -30,7 +30,7 @@ Parts = dict[str, list[tuple[Layer, list[str]]]]
 
 @dataclass(slots=True)
 class Case:
-    """A scan and its drawings. With `may_lack_drawing`, its study has one that is damaged or cannot be placed."""
+    """A scan and its drawings. With `may_lack_drawing`, its study may have one that cannot be used."""
 
     scan: Scan
     layers: list[Layer] = field(default_factory=list)
@@ -76,7 +76,7 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
         report.problems.add(series_place(each), reason)
     for each, reason in choice.unused:
         report.unused.add(series_place(each), reason)
-    cases = [Case(scan) for scan in choice.scans]
+    cases = [Case(scan, may_lack_drawing=study.is_near_damage) for scan in choice.scans]
     for drawing in drawings:
         try:
             if not _attach(drawing, cases, study, choice, rules):
@@ -108,7 +108,7 @@ def label_parts(case: Case, rules: Rules) -> Parts:
     if needed := [label for label in missing if not rules.is_optional(label)]:
         raise lacks(needed)
     if missing and case.may_lack_drawing:
-        raise DicomError(f"{', '.join(missing)} may be in a drawing that cannot be used; correct or remove that")
+        raise DicomError(f"{', '.join(missing)} may be in a file that cannot be used; correct or remove that file")
     _check_numbered(case, rules)
     return {label: _preferred(parts[label], rules) for label in rules.labels or () if label in parts}
 

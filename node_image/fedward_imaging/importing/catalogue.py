@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import pickle
 import sqlite3
 import zlib
@@ -10,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
+from pathlib import PurePath
 from typing import Any
 
 from fedward_imaging.dicom.errors import DicomError
@@ -23,11 +25,12 @@ from fedward_imaging.importing.workers import CRASHED, Workers
 _BATCH = 100
 _TABLES = """
 CREATE TABLE batches (sources);
-CREATE TABLE images (study, patient, series, frame, headers);
+CREATE TABLE images (study, patient, series, frame, folder, headers);
 CREATE TABLE found (digest PRIMARY KEY, drawing);
 CREATE TABLE drawings (study, digest);
 CREATE INDEX by_study ON images (study);
 CREATE INDEX by_series ON images (series);
+CREATE INDEX by_folder ON images (folder);
 CREATE INDEX by_frame ON images (frame);
 CREATE INDEX drawings_by_study ON drawings (study);
 """
@@ -51,17 +54,18 @@ class Drawing:
 
 @dataclass(frozen=True, slots=True)
 class Study:
-    """The series of an examination, and what was drawn on them."""
+    """The series of an examination, what was drawn on them, and whether an unrecognisable file lies near them."""
 
     series: list[Series]
     drawings: list[Drawing]
+    is_near_damage: bool
 
 
 @dataclass(slots=True)
 class _Batch:
     """What some files turned out to be."""
 
-    images: list[tuple[str, str, str, str, bytes]] = field(default_factory=list)
+    images: list[tuple[str, str, str, str, bytes, bytes]] = field(default_factory=list)
     drawings: list[Drawing] = field(default_factory=list)
     damaged: list[tuple[str, str]] = field(default_factory=list)
     others: int = 0
@@ -73,6 +77,7 @@ class Catalogue:
     def __init__(self) -> None:
         self._database = sqlite3.connect("")  # its file has no name, and ends with the process
         self._database.executescript(_TABLES)
+        self._damaged_folders: set[PurePath] = set()
 
     def close(self) -> None:
         self._database.close()
@@ -101,21 +106,33 @@ class Catalogue:
         return sum(1 for _ in self._studies())
 
     def __iter__(self) -> Iterator[Study]:
+        near_damage = {study for folder in self._damaged_folders for study in self._studies_near(folder)}
         for study in self._studies():
             parts = self._column("SELECT headers FROM images WHERE study = ?", study)
             headers = [header for part in parts for header in _unpack(part)]
             query = "SELECT drawing FROM found NATURAL JOIN drawings WHERE study = ? ORDER BY digest"
-            yield Study(group_series(headers), list(map(_unpack, self._column(query, study))))
+            drawings = list(map(_unpack, self._column(query, study)))
+            yield Study(group_series(headers), drawings, study in near_damage)
+
+    def _studies_near(self, folder: PurePath) -> list[str]:
+        """Return the studies below a folder, or below its closest parent that has any."""
+        query = "SELECT DISTINCT study FROM images WHERE folder BETWEEN ? AND ?"
+        for parent in (folder, *folder.parents):
+            prefix = os.fsencode(parent) + b"/"
+            if studies := list(self._column(query, prefix, prefix + b"\xff")):
+                return studies
+        return []
 
     def _studies(self) -> Iterator[str]:
         return self._column("SELECT study FROM images UNION SELECT study FROM drawings ORDER BY study")
 
     def _add(self, batch: _Batch, report: Report) -> None:
-        self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?)", batch.images)
+        self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?, ?)", batch.images)
         for drawing in batch.drawings:
             self._database.execute("INSERT OR IGNORE INTO found VALUES (?, ?)", [drawing.digest, _pack(drawing)])
         for place, reason in batch.damaged:
             report.problems.add(place, reason)
+            self._damaged_folders.add(PurePath(place).parent)
         report.other_files += batch.others
 
     def _study_of(self, drawing: Drawing) -> str:
@@ -131,7 +148,7 @@ class Catalogue:
                 studies.update(self._column(query, frame, info.patient_id))
         return studies.pop() if len(studies) == 1 else _study_key(info)
 
-    def _column(self, query: str, *values: str) -> Iterator[Any]:
+    def _column(self, query: str, *values: str | bytes) -> Iterator[Any]:
         return (row[0] for row in self._database.execute(query, values))
 
 
@@ -154,7 +171,8 @@ def _read_batch(sources: list[Source]) -> _Batch:
             batch.drawings.append(_read_drawing(header))
         else:
             info = header.info
-            groups[_study_key(info), info.patient_id, info.series_uid, info.frame_of_reference].append(header)
+            folder = os.fsencode(str(source).rpartition("/")[0] + "/")
+            groups[_study_key(info), info.patient_id, info.series_uid, info.frame_of_reference, folder].append(header)
     batch.images = [(*keys, _pack(headers)) for keys, headers in groups.items()]
     return batch
 

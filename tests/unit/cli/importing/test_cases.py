@@ -74,10 +74,11 @@ def test_a_label_that_is_not_drawn_is_background_only_if_it_is_optional(run, sou
 
 
 def test_an_optional_label_in_a_damaged_drawing_does_not_become_background(run, source, out):
-    write_seg(source / "lesion", write_study(source, 1, {"Liver": LIVER}), {"Lesion": INSIDE})
-    os.truncate(source / "lesion", (source / "lesion").stat().st_size // 2)
-    assert "tumour may be in a drawing that cannot be used" in run(rules=RULES + "optional: tumour", code=1)
-    assert not (out / "labelsTr").exists()
+    write_seg(source / "1/seg/lesion", write_study(source, 1, {"Liver": LIVER}), {"Lesion": INSIDE})
+    os.truncate(source / "1/seg/lesion", (source / "1/seg/lesion").stat().st_size // 2)
+    write_study(source, 10, {"Liver": LIVER})
+    assert "tumour may be in a file that cannot be used" in run(rules=RULES + "optional: tumour", code=1)
+    assert list(scans(out)) == [10]
 
 
 def test_a_second_lesion_does_not_become_background_unless_it_is_omitted(run, source, out):
