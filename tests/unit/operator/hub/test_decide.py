@@ -147,6 +147,12 @@ def test_planning_is_repeated_soon_at_first(waited_s, again_s):
     assert decide(seen).again_s == again_s
 
 
+def test_the_deadline_does_not_fail_a_job_whose_sites_fetch_the_model():
+    late = {"spec": spec(activeDeadlineSeconds=60), "now": NOON + HOUR}
+
+    assert decide(observed(RUNNING, progress=progress(state="Completed"), **late)).stage is Stage.RUNNING
+
+
 def test_a_job_is_reconciled_again_at_its_deadline():
     seen = observed(RUNNING, spec=spec(activeDeadlineSeconds=3600), now=NOON + HOUR - timedelta(seconds=90))
 

@@ -121,6 +121,16 @@ def test_a_new_field_with_a_default_restarts_no_trainer_and_needs_no_new_approva
     assert approval_digest(newer) == approval_digest(JOB)
 
 
+@pytest.mark.parametrize(("field", "value"), [("keepModels", 0), ("keepCaseScores", True)])
+def test_what_a_site_keeps_restarts_the_trainer_with_a_token_that_contains_it(field, value):
+    key = Ed25519PrivateKey.generate()
+    rules = policy(**{field: value})
+    secret = resources.token_secret(OWNER, JOB, rules, "0" * 32, key, SETTINGS, NOW)
+    found = verify(base64.b64decode(secret["data"]["job-token"]), key.public_key(), NOW, SETTINGS.site)
+    assert found.model_dump(by_alias=True)[field] == value
+    assert resources.basis_of(JOB, rules, ADMITTED) != resources.basis_of(JOB, policy(), ADMITTED)
+
+
 def test_the_token_contains_the_policys_privacy_rules():
     key, privacy = Ed25519PrivateKey.generate(), {"budget": {"epsilon": 2}, "patientBudget": {"epsilon": 8}}
     rules = policy(export={"metrics": ["casesPerSecond"]}, privacy=privacy)
