@@ -10,6 +10,7 @@ nav:
   - Home: index.md
   - Researchers:
       - Training programs: training-programs.md
+      - Debug, edit and run again: daily-work.md
       - Jobs: researcher.md
       - Large models: large-models.md
       - Data: data.md

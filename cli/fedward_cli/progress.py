@@ -74,7 +74,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         sites=tuple(
             SiteProgress(
                 site.name,
-                site.state,
+                _state(site, status.attempt),
                 site.reason,
                 value=scores.get(site.name),
                 stage=site.progress.stage if site.state == "Training" else "",
@@ -83,3 +83,8 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
             for site in status.sites
         ),
     )
+
+
+def _state(site: pb.SiteStatus, attempt: int) -> str:
+    is_starting_again = attempt > 1 and site.state == "Lost" and not site.last_seen
+    return "Absent" if is_starting_again else site.state

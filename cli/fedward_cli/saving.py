@@ -27,7 +27,11 @@ def save_job(job: JobFile, file: Path) -> str:
     except FileNotFoundError as error:
         raise InputError(f"--save {file}: there is no folder {file.parent}") from error
     name = shlex.quote(str(file))
-    folders = " ".join(f"--site {site}=DIR" for site in job.job.spec.sites.names or ("NAME",))
+    external = job.job.spec.evaluation.external_sites or ()
+    flags = {
+        site: "--external-site" if site in external else "--site" for site in job.job.spec.sites.names or ("NAME",)
+    }
+    folders = " ".join(f"{flag} {site}=DIR" for site, flag in flags.items())
     options = "" if "namespace" in job.job.metadata.model_fields_set else " -n NAMESPACE"
     if len(json.dumps(job.documents)) > _LARGEST_ANNOTATION:
         options += " --server-side"

@@ -119,7 +119,13 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         nbytes_down=sum(site.nbytes_down for site in sites),
         aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
         failure=ending.failure,
-        problems=(*missing, *ending.problems, *unchanged.of_federation(history.closed), *unmeasured),
+        problems=(
+            *missing,
+            *ending.problems,
+            *unchanged.of_federation(history.closed),
+            *unchanged.of_delivery(status, plan.evaluation.metric),
+            *unmeasured,
+        ),
     )
 
 

@@ -1,4 +1,4 @@
-"""Warnings about rounds in which no weight changed."""
+"""Warnings about rounds in which no weight changed, and about a delivered model that was not trained."""
 
 from __future__ import annotations
 
@@ -17,6 +17,16 @@ def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
     if rounds := sorted(number for number, each in closed.items() if each.is_unchanged):
         remedy = "check that the program trains whenever task.trains is true, and that no filter removes everything"
         yield _problem(rounds, remedy, None)
+
+
+def of_delivery(status: pb.JobStatus, metric: str) -> Iterator[Problem]:
+    """Yield a warning if the initial model is delivered, although rounds were trained."""
+    if status.state == "Completed" and status.HasField("best") and status.best.round == 0 < status.latest.round:
+        detail = (
+            f"no round improved {metric}, so the delivered model is the initial one, without any training; "
+            "check evaluation.direction and the learning rate, or add rounds"
+        )
+        yield Problem(reason=REASON, detail=detail)
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
