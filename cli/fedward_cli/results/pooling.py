@@ -30,7 +30,7 @@ class SiteEvaluation:
 
 
 class Pool:
-    """The evaluations of one split, by site. `regions` are those whose names end the names of metrics."""
+    """The evaluations of one split, by site. `regions` are those of the built-in task."""
 
     def __init__(self, split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str] = ()) -> None:
         self._split = split
@@ -78,7 +78,8 @@ class Pool:
         means = [part.metrics[name] for part in parts]
         value = fmean(mean.sum / mean.count for mean in means)
         is_counted = all(part.states_cases or part.metrics[name].count > 1 for part in parts)
-        cases = sum(mean.count for mean in means) if is_counted else None
+        is_built_in = bool(self._regions)
+        cases = sum(mean.count for mean in means) if is_counted or is_built_in else None
         if len(parts) == 1:
             return self._score(site, metric, label, value=value, cases=cases)
         return self._score(site, name_of_mean(metric), label, statistic="mean of sites", value=value, cases=cases)

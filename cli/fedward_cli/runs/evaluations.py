@@ -59,7 +59,7 @@ def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str
     if withheld := [name for name, site in sites.items() if Histogram() in site.summaries.histograms.values()]:
         yield f"{subject} {_listed(withheld)}: the positive or the negative patients are fewer than minCases"
     if others := [name for name, site in sites.items() if site.metrics and classes - set(site.summaries.histograms)]:
-        yield f"{subject} {_listed(others)}: the program submitted no scores there, or named the classes differently"
+        yield f"{subject} {_listed(others)}: the policy withholds them, or the program has other classes or no scores"
 
 
 def _listed(names: Sequence[str]) -> str:
