@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
@@ -60,3 +61,13 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
             for site, out in missing.items()
         )
     )
+
+
+async def write_checkpoint(folder: Folder, supervisor: Supervisor, say: Callable[[str], None]) -> None:
+    """Write the `models/model.pt` that a bundle's own inference reads. Only its network has the integer buffers."""
+    if (folder.bundle / "models" / "model.pt").exists():
+        return
+    log = folder.log("checkpoint")
+    command = Command("checkpoint", (sys.executable, "-B", str(folder.bundle / "load.py")), log, environment(1))
+    if await supervisor.keep(command, final=range(256)):
+        say(f"warning: bundle/models/model.pt was not written; see {log}")

@@ -32,11 +32,13 @@ _ORIENT_2D = (
 
 _LOADER = '''"""Loads the trained network; needs MONAI and safetensors.
 
-As a program, `python load.py`, it prints what was loaded. From Python: `from load import load_network`.
+As a program, `python load.py`, it prints the network and writes models/model.pt, which MONAI's tools read.
+From Python: `from load import load_network`.
 """
 
 from pathlib import Path
 
+import torch
 from monai.bundle import ConfigParser
 from safetensors.torch import load_file
 
@@ -54,7 +56,9 @@ def load_network():
 
 
 if __name__ == "__main__":
-    print(load_network())
+    trained = load_network()
+    print(trained)
+    torch.save(trained.cpu().state_dict(), FOLDER / "models" / "model.pt")
 '''
 
 

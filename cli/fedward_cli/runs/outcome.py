@@ -205,6 +205,7 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         copy = folder.bundle / "models" / "model.safetensors"
         copy.parent.mkdir(exist_ok=True)
         copy.unlink(missing_ok=True)
+        copy.with_suffix(".pt").unlink(missing_ok=True)  # made from an earlier model
         try:
             os.link(folder.model, copy)
         except OSError:

@@ -54,12 +54,14 @@ def test_the_loader_gives_the_trained_network(bundle):
 
 @pytest.mark.torch
 def test_the_loader_adds_the_integer_buffers_of_a_network(plan, tmp_path):
+    import torch
     from monai.networks.nets import SwinUNETR
 
     small = {"feature_size": 12, "depths": [1] * 4, "num_heads": [1] * 4}
     plan = plan.model_copy(update={"model": Model(network=Network(name="SwinUNETR", args=small))})
     folder = deliver(plan, SwinUNETR(in_channels=4, out_channels=3, **small), tmp_path)
-    assert runpy.run_path(str(folder / "load.py"))["load_network"]().swinViT
+    runpy.run_path(str(folder / "load.py"), run_name="__main__")
+    SwinUNETR(in_channels=4, out_channels=3, **small).load_state_dict(torch.load(folder / "models/model.pt"))
 
 
 def test_channels_are_named_in_the_order_of_the_modalities(plan):
