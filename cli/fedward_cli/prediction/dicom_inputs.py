@@ -82,8 +82,15 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     left_out = [f"left out {reason}: {count}" for reason, count in unused.items()]
     if not found.cases:
         raise InputError(f"no DICOM series fits {', '.join(channels)}; give other scans or --rules", *left_out)
-    found.warnings += left_out
+    found.warnings += left_out if rules else left_out + _mixed_sequences(case for _, case in found.cases)
     return found
+
+
+def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
+    series = [stack.series.info for case in cases if isinstance(case, DicomCase) for stack in case.scan.values()]
+    count = len({info.description for info in series if info.modality == "MR"})
+    warning = f"MR series of {count} descriptions are all segmented; choose the model's sequence with --rules"
+    return [warning] if count > 1 else []
 
 
 def _read_headers(path: Path) -> tuple[list[Header], list[tuple[str, str]]]:

@@ -127,7 +127,9 @@ class Attributes:
         return element
 
     def _text(self, element: Any) -> str:
-        value = None if element is None else element.value
+        if element is None:
+            return ""
+        value = element.value
         if isinstance(value, bytes):
             if value.isascii() and b"\x1b" not in value:
                 return value.decode().strip("\0 ")

@@ -22,6 +22,7 @@ from fedward_imaging.dicom.errors import CUT_SHORT, DicomError, parsing
 from fedward_imaging.dicom.files import Source, is_dicom, open_source, size_of
 from fedward_imaging.dicom.frames import Frame, read_frame
 from fedward_imaging.dicom.pixels import PixelFormat, read_format
+from fedward_imaging.dicom.skimming import Start, skim
 
 Kind: TypeAlias = Literal["image", "seg", "rtstruct", "other"]
 
@@ -31,6 +32,8 @@ _LABEL_TAGS = (0x00620002, 0x30060010, 0x30060020)
 """The long sequences of SEG and RTSTRUCT start with one of these."""
 _STOP_TAGS = frozenset((*PIXEL_TAGS, *_LABEL_TAGS))
 _PLAIN_SYNTAXES = (uid.ImplicitVRLittleEndian, uid.ExplicitVRLittleEndian)
+_SKIMMED_BYTES = (1 << 15, 1 << 18)
+"""Most headers end within the first; those of Siemens MR within the second."""
 _AFTER_SERIES_UID = 0x0020000F
 
 
@@ -124,35 +127,46 @@ def derived_uid(content: bytes) -> str:
     return f"2.25.{int.from_bytes(hashlib.sha256(content).digest()[:16])}"
 
 
+def _read_start(source: Source) -> Start:
+    with open_source(source) as file:
+        data = b""
+        for size in _SKIMMED_BYTES:
+            data += file.read(size - len(data))
+            if start := skim(data):
+                return start
+        file.seek(0)
+        stop = _Stop()
+        dataset = parse(file, stop)
+        return Start(Attributes(dataset), transfer_syntax(dataset), stop.tag, file.tell() + stop.prefix, stop.length)
+
+
 def _read(source: Source) -> Header | None:
-    stop = _Stop()
-    with open_source(source) as opened:
-        file = Attributes(parse(opened, stop))
-        offset = opened.tell() + stop.prefix
+    file, syntax, tag, offset, length = _read_start(source)
     sop_class = _sop_class(file)
     if sop_class == uid.MediaStorageDirectoryStorage:
         return None
-    if file.is_cut_short() or not (stop.tag or "Modality" in file):
+    if file.is_cut_short() or not (tag or "Modality" in file):
         raise DicomError(CUT_SHORT)
     info = _info(file, source)
     sop_uid = file.text("SOPInstanceUID") or _content_uid(source)
-    pixels = read_format(file, stop.tag)
-    if info.kind != "other" and not stop.tag:
+    pixels = read_format(file, tag)
+    if info.kind != "other" and not tag:
         raise DicomError(CUT_SHORT)
     if info.kind != "image":
         return Header(source, sop_uid, sop_class, info, pixels)
 
     pixels.check_size()
-    is_plain = transfer_syntax(file.dataset) in _PLAIN_SYNTAXES and stop.length != UNDEFINED_LENGTH
+    is_plain = syntax in _PLAIN_SYNTAXES and length != UNDEFINED_LENGTH
     if is_plain and pixels.is_grey:
-        pixels.check_length(min(stop.length, size_of(source) - offset))
+        pixels.check_length(min(length, size_of(source) - offset))
     frames = tuple(read_frame(groups, index) for index, groups in enumerate(functional_groups(file)))
     is_mosaic = "MOSAIC" in info.image_type or file.integer("SiemensImagesInMosaic", "UIHImagesInMosaic") > 1
     return Header(source, sop_uid, sop_class, info, pixels, frames, offset if is_plain else None, is_mosaic)
 
 
 def _sop_class(file: Attributes) -> str:
-    return file.text("SOPClassUID") or str(file.dataset.file_meta.get("MediaStorageSOPClassUID") or "")
+    meta = getattr(file.dataset, "file_meta", file.dataset)
+    return file.text("SOPClassUID") or str(meta.get("MediaStorageSOPClassUID") or "")
 
 
 def _kind(file: Attributes) -> Kind:

@@ -28,7 +28,8 @@ class Section:
     def corners(self, margin: float = 0, depths: Sequence[float] = (0,)) -> Floats:
         """Return the centres of the corner pixels, moved outwards by `margin`, as homogeneous columns."""
         sides = [(-margin, size - 1 + margin) for size in self.pixels.shape]
-        return self.affine @ np.array(list(product(*sides, depths, [1])), float).T
+        corners = np.array(list(product(*sides, depths, [1])))
+        return np.asarray(self.affine @ corners.T)
 
 
 @dataclass(frozen=True, slots=True)

@@ -92,7 +92,8 @@ def write_seg(path: Path, stack: Stack, masks: Iterable[tuple[str, NDArray[np.bo
 
 def _item(**attributes: Any) -> Dataset:
     item = Dataset()
-    item.update(attributes)
+    for keyword, value in attributes.items():
+        setattr(item, keyword, value)
     return item
 
 

@@ -46,6 +46,13 @@ def test_a_lost_block_in_a_jpeg_is_noticed(data, tmp_path):
         volume_in(tmp_path)
 
 
+def test_names_in_every_character_set_equal_what_pydicom_reads():
+    images = [image for image in map(pydicom.dcmread, BUNDLED.glob("../charset_files/*.dcm")) if "PixelData" in image]
+    assert len(images) > 10
+    for image in images:
+        assert read_header(Path(image.filename)).info.patient_name == image.PatientName
+
+
 def test_a_series_without_uids_equals_what_itk_reads(data):
     folder = data / "ct-organs/example_ct_dicom"
     volume = volume_in(folder)
