@@ -19,6 +19,7 @@ nav:
       - Automatic configuration: configuration.md
       - The segmentation task: segmentation.md
       - Predict: predict.md
+      - Reports: reports.md
       - Models at the hospital: models.md
       - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md

@@ -74,7 +74,9 @@ class JobFile:
     def script(self) -> Script | None:
         """The training program, with those of its files that are here."""
         source = self.job.spec.model.script
-        return source and Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
+        if source is None:
+            return None
+        return Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
 
     def plan(self, uid: str = "00000000-0000-0000-0000-000000000000") -> Plan:
         """Resolve the job's plan.
