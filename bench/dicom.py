@@ -21,7 +21,7 @@ from tests.dicom_files import write_series
 from bench import Row
 
 SERIES = 20
-SHAPE = (512, 512, 50)
+VOXELS = 512 * 512 * 50
 _PR_SET_CHILD_SUBREAPER = 36
 
 
@@ -35,7 +35,9 @@ class Usage:
     written: int
 
 
-def rows() -> Iterator[Row]:
+def rows(side: str = "512") -> Iterator[Row]:
+    """Measure with slices of `side` × `side` pixels; smaller ones make more files of the same total size."""
+    shape = (int(side), int(side), VOXELS // int(side) ** 2)
     if not shutil.which("dcm2niix"):
         sys.exit("no dcm2niix: run make nodes")
     # The process that starts the workers ends last; adopt it, so that their usage is counted.
@@ -44,7 +46,7 @@ def rows() -> Iterator[Row]:
         export = Path(name, "export")
         out = Path(name, "out")
         with ProcessPoolExecutor(1) as other:  # a command's peak memory starts at this process's
-            other.submit(_write_export, export).result()
+            other.submit(_write_export, export, shape).result()
         ours = [sys.executable, "-m", "fedward_cli.main", "data", "import", "--state", Path(name, "state")]
         theirs = ["dcm2niix", "-1", "-z", "i", "-b", "n", "-f", "%j", "-o", out]
         few = _measure([*ours, export / "0", out], out)
@@ -64,11 +66,11 @@ def rows() -> Iterator[Row]:
     yield Row("  CPU time, to dcm2niix", few.cpu_seconds / their_few.cpu_seconds, "x")
 
 
-def _write_export(export: Path) -> None:
+def _write_export(export: Path, shape: tuple[int, int, int]) -> None:
     """Write a noisy body in air, with padding around the field of view, into ten folders."""
-    x, y = np.indices(SHAPE[:2]) / SHAPE[0] - 0.5
+    x, y = np.indices(shape[:2]) / shape[0] - 0.5
     tissue = np.where(np.hypot(x, 1.4 * y) < 0.4, 40, -1000)
-    values = (tissue[..., None] + np.random.default_rng(0).normal(0, 15, SHAPE)).astype(np.int16, order="F")
+    values = (tissue[..., None] + np.random.default_rng(0).normal(0, 15, shape)).astype(np.int16, order="F")
     values[np.hypot(x, y) > 0.5] = -1024
     for number in range(SERIES):
         folder = export / str(number % 10) / str(number)

@@ -5,13 +5,17 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
+import sys
 import threading
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
+from contextlib import suppress
 from multiprocessing import forkserver
 from typing import TypeVar
+
+from fedward_imaging.importing.report import CannotImportError
 
 Task = TypeVar("Task")
 Result = TypeVar("Result")
@@ -22,7 +26,8 @@ CRASHED = "the process that read it crashed or ran out of memory; try fewer --wo
 def warm_up() -> None:
     """Load the workers' libraries in the background, while the caller loads its own."""
     forkserver.set_forkserver_preload(["fedward_imaging.importing.conversion"])
-    forkserver.ensure_running()
+    with suppress(OSError):  # reported when a worker is needed
+        forkserver.ensure_running()
 
 
 class Workers:
@@ -66,10 +71,15 @@ class Workers:
             executor.shutdown()
 
     def _start(self) -> ProcessPoolExecutor:
-        warm_up()
-        context = multiprocessing.get_context("forkserver")
-        self._executors.append(ProcessPoolExecutor(1, context, initializer=_prepare))
-        return self._executors[-1]
+        try:
+            warm_up()
+            executor = ProcessPoolExecutor(1, multiprocessing.get_context("forkserver"), initializer=_prepare)
+            executor.submit(os.getpid)  # the first task starts the process
+        except (OSError, EOFError) as error:
+            remedy = f"check that this user may run {sys.executable}, and the limit on processes"
+            raise CannotImportError(f"no worker process can be started ({error}); {remedy}") from error
+        self._executors.append(executor)
+        return executor
 
 
 def _prepare() -> None:
