@@ -14,6 +14,7 @@ nav:
       - Jobs: researcher.md
       - Large models: large-models.md
       - Data: data.md
+      - Import DICOM: dicom.md
       - How DICOM is read: dicom-series.md
       - Check and split data: data-check.md
       - Automatic configuration: configuration.md
