@@ -1,4 +1,4 @@
-"""The job that every framework runs: each site adds 1 to all weights, and the server averages."""
+"""The job that every framework runs: each site scales all weights, and the server averages."""
 
 import os
 import time
@@ -28,4 +28,8 @@ def train(model):
     finished_rounds = round(float(next(iter(model.values()))[0]))
     with STAMPS.open("a") as stamps:
         stamps.write(f"{finished_rounds} {time.monotonic()}\n")
-    return {name: values + np.float32(1) for name, values in model.items()}
+    # A factor gives each weight another change, so that no framework can leave any out.
+    trained = {name: values * np.float32(1.01) for name, values in model.items()}
+    for values in trained.values():
+        values[0] = finished_rounds + 1
+    return trained
