@@ -53,11 +53,11 @@ def rows(sites: str = "100", metrics: str = "237") -> Iterator[Row]:
         with patch.dict(os.environ, stack.enter_context(Link(address)).environment):
             operator = federation.start_hub()
         stack.callback(operator.kill)
-        regions = {f"region{number}": [number] for number in range(1, len(names) // 2 + 1)}
+        regions = {f"region{number}": [f"label{number}"] for number in range(1, len(names) // 2 + 1)}
         data = {"dataset": "brats", "regions": regions}
         evaluation = {"maxMetrics": max(64, len(names))}
         federation.submit(JOB, members, rounds={"count": ROUNDS}, data=data, evaluation=evaluation)
-        federation.wait_for(JOB, "Running", "True")
+        _wait_until_running(federation)
         pod = the_pod(plane, federation.namespace, "aggregator")
 
         folder = Folder(Path(name) / "out")
@@ -89,6 +89,14 @@ def _invite(federation: Federation, count: int) -> list[str]:
     documents = [each for name in names for each in (resource("FederatedSite", name, None, {}), *rights(name))]
     apply(kubectl_of(federation.hub), documents)
     return names
+
+
+def _wait_until_running(federation: Federation) -> None:
+    try:
+        wait_until("the job runs", lambda: federation.condition(JOB, "Running").get("status") == "True", 90)
+    except AssertionError as error:
+        error.add_note(f"{federation.condition(JOB, 'Admitted')}\n{federation.logs()[-3000:]}")
+        raise
 
 
 def _write_files(federation: Federation, folder: Folder) -> None:
