@@ -45,6 +45,8 @@ SERVER_OPTIONS: Options = (
     # Clients send a ping every 5 s.
     ("grpc.http2.min_ping_interval_without_data_ms", 2_000),
     ("grpc.http2.max_ping_strikes", 0),
+    # Each idle connection keeps its read buffer, which would grow to megabytes.
+    ("grpc.experimental.tcp_max_read_buffer_size", 256 << 10),
 )
 """For every server."""
 

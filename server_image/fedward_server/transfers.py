@@ -141,7 +141,8 @@ class Transfers:
 
     async def submit_update(self, parts: AsyncIterator[pb.UpdatePart], context: Context) -> None:
         """Receive an update: its header, then its chunks from the offset that is asked for."""
-        await self._transfer("SubmitUpdate", self._receive_update(parts, context), context)
+        del parts  # gRPC's iterator is a reference cycle, which keeps each update's last chunk until a full collection
+        await self._transfer("SubmitUpdate", self._receive_update(_read_parts(context), context), context)
 
     async def _receive_update(
         self, parts: AsyncIterator[pb.UpdatePart], context: Context
@@ -214,6 +215,11 @@ class Transfers:
             job.connections.of(header.site).bytes_up += len(data)
             job.connections.seen(header.site, job.clock.now())
         return True
+
+
+async def _read_parts(context: Context) -> AsyncGenerator[pb.UpdatePart]:
+    while isinstance(part := await context.read(), pb.UpdatePart):
+        yield part
 
 
 def _verify(upload: Upload, model: Layout, plan: Plan) -> None:
