@@ -1,9 +1,10 @@
 """Generate files from the code. Each function imports what it needs, so that `wire` works without its stubs.
 
-Usage: python scripts/generate.py {crds,metrics,wire} [FOLDER]
+Usage: python scripts/generate.py {crds,metrics,reference,wire} [FOLDER]
 
 crds: CustomResourceDefinitions from fedward_operator.api
 metrics: the tables of docs/metrics.md
+reference: resources, commands and Python API in docs/reference
 wire: gRPC stubs and their types from federation.proto
 """
 
@@ -30,6 +31,13 @@ def crds(folder: Path) -> None:
     for kind in KINDS:
         text = yaml.safe_dump(definition(kind), sort_keys=False, width=120)
         (folder / f"{kind.plural}.yaml").write_text(f"# Made by `make crds` from fedward_operator.api.\n{text}")
+
+
+def reference(folder: Path) -> None:
+    """Write the generated pages of docs/reference."""
+    from reference import write_pages
+
+    write_pages(folder)
 
 
 def wire(folder: Path) -> None:
@@ -102,6 +110,7 @@ if __name__ == "__main__":
     targets = {
         "crds": (crds, ROOT / "charts/common/files/crds"),
         "metrics": (metrics, ROOT / "docs"),
+        "reference": (reference, ROOT / "docs/reference"),
         "wire": (wire, ROOT / "protocol"),
     }
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)

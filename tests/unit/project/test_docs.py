@@ -57,7 +57,8 @@ def words():
     """Collect every string in the code that is formatted as a reason."""
     found = set()
     for path in SOURCES:
-        for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        code = re.sub(r"^__all__ = \[[^]]*]", "", path.read_text(encoding="utf-8"), flags=re.MULTILINE)
+        for node in ast.walk(ast.parse(code)):
             if isinstance(node, ast.Constant) and isinstance(node.value, str) and WORD.fullmatch(node.value):
                 found.add(node.value)
     return found

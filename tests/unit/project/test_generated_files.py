@@ -14,7 +14,8 @@ PERSONAL = {"patient", "case", "file", "path", "subject", "study", "series", "us
 
 
 @pytest.mark.parametrize(
-    ("target", "folder"), [("crds", "charts/common/files/crds"), ("metrics", "docs"), ("wire", "protocol")]
+    ("target", "folder"),
+    [("crds", "charts/common/files/crds"), ("metrics", "docs"), ("reference", "docs/reference"), ("wire", "protocol")],
 )
 def test_generated_files_are_current(target, folder, tmp_path):
     subprocess.run([sys.executable, ROOT / "scripts/generate.py", target, tmp_path], check=True)
