@@ -39,6 +39,8 @@ def test_every_example_is_valid(example, tmp_path):
         for folder in folders.values():
             write_site(folder)
         job = configure_job(load_job(example, (), folders), print)
+    elif not job.policies:  # written for a cluster
+        job = load_job(example, (), dict.fromkeys(job.job.spec.sites.names, tmp_path))
 
     plan = job.check_local().plan()
 
