@@ -8,22 +8,28 @@ validation:
 markdown_extensions: [admonition, tables, toc, pymdownx.superfences]
 nav:
   - Home: index.md
-  - Researchers:
-      - Training programs: training-programs.md
-      - Debug, edit and run again: daily-work.md
-      - Jobs: researcher.md
-      - Large models: large-models.md
+  - Tutorials:
+      - From scans to a prediction: tutorial.md
+      - On a cluster: tutorial-cluster.md
+  - Scans:
       - Data: data.md
       - Import DICOM: dicom.md
       - How DICOM is read: dicom-series.md
       - Check and split data: data-check.md
+  - Training:
+      - The fedward command: cli.md
       - Automatic configuration: configuration.md
       - The segmentation task: segmentation.md
-      - Predict: predict.md
+      - Training programs: training-programs.md
+      - Debug, edit and run again: daily-work.md
+      - Jobs: researcher.md
+      - Large models: large-models.md
+  - Results:
+      - Evaluation: evaluation.md
       - Reports: reports.md
-      - Models at the hospital: models.md
-      - The fedward command: cli.md
       - TensorBoard and MLflow: tracking.md
+      - Models at the hospital: models.md
+      - Predict: predict.md
   - Administrators:
       - Run a hub: hub-admin.md
       - Run a site: hospital-admin.md
@@ -34,11 +40,16 @@ nav:
       - Images: images.md
       - Monitoring: monitoring.md
       - Alerts: alerts.md
-      - Metrics: metrics.md
       - Troubleshooting: troubleshooting.md
   - Security:
       - Threat model: threat-model.md
       - Privacy: privacy.md
+  - Reference:
+      - Custom resources: reference/resources.md
+      - Commands: reference/commands.md
+      - Python API: reference/python.md
+      - Metrics: metrics.md
+      - Normal states: reference/states.md
   - Contributors:
       - Code and tests: contributor.md
       - Benchmarks: benchmarks.md

@@ -29,8 +29,8 @@ def draw(tests: Path, predictions: Path, out: Path) -> None:
         found = read(predictions / f"{case['name']}.nii.gz")
         level = int(np.argmax((truth > 0).sum(axis=(1, 2))))
         for value, colour in enumerate(COLOURS, start=1):
-            axes.contourf(found[level].T == value, [0.5, 1.5], colors=colour)
-            axes.contour(truth[level].T == value, [0.5], colors="black", linewidths=1, zorder=3)
+            axes.contourf(value == found[level].T, [0.5, 1.5], colors=colour)
+            axes.contour(value == truth[level].T, [0.5], colors="black", linewidths=1, zorder=3)
         axes.set_title(f"{rank} of {len(cases)}: Dice {mean_dice([case], predictions):.2f}", fontsize=11)
         axes.set_aspect("equal", adjustable="datalim")
         axes.set_axis_off()
