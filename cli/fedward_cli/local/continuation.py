@@ -27,11 +27,13 @@ from fedward_cli.results import (
 )
 from fedward_cli.runs.folder import Folder, has_same_data
 from fedward_protocol.files import write_file
+from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan
 
 EARLIER = "earlier"
 """Has the results from before each continuation, in `rounds-N`."""
 CONTINUED = "Continued"
+_CASE_TABLES = f"run/trainers/*/{CASES}"
 _OUTDATED = (
     RESULT,
     REPORT,
@@ -42,6 +44,7 @@ _OUTDATED = (
     "tables/scores.csv",
     "tables/roc.csv",
     "run/baselines",
+    _CASE_TABLES,
 )
 """Patterns of what belongs to the model that was delivered before."""
 
@@ -120,8 +123,10 @@ def _archive(folder: Folder, plan: Plan) -> Path:
         return archive
     draft = Folder(folder.run / EARLIER)
     remove(draft.out)
-    draft.run.mkdir(parents=True)
+    draft.run.mkdir(mode=0o700, parents=True)  # the tables of cases name patients
     shutil.copy2(folder.plan, draft.plan)
+    for table in folder.out.glob(_CASE_TABLES):
+        write_file(draft.out / table.relative_to(folder.out), table.read_bytes())
     for path in folder.out.iterdir():
         if path.is_file():
             shutil.copy2(path, draft.out)

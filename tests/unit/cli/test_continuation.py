@@ -45,6 +45,19 @@ def test_only_more_rounds_continue_a_run(documents, tmp_path, settings):
     assert longer_plan(begun(tmp_path / "out", documents), load_job(documents.path, settings)) is None
 
 
+def test_the_scores_of_single_cases_move_with_the_earlier_results(documents, tmp_path):
+    folder = begun(tmp_path / "out", documents)
+    folder.trainer("north").mkdir(parents=True)
+    (folder.trainer("north") / "cases.csv").write_text("first")
+
+    continue_run(folder, load_job(documents.path, ["rounds.count=4"]), print)
+
+    earlier = Folder(folder.out / "earlier/rounds-3")
+    tables = {path.parent: path.read_text() for path in folder.out.rglob("cases.csv")}
+    assert tables == {earlier.trainer("north"): "first"}
+    assert earlier.run.stat().st_mode & 0o077 == 0
+
+
 def test_an_automatic_run_is_found_again_and_continues_with_its_choices(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_site(tmp_path / "north")
