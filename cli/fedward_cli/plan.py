@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,7 +20,7 @@ from fedward_cli.traffic import FirstModel, traffic
 from fedward_cli.yaml_text import dump_all
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.probes import TERMINATION_LOG
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
@@ -104,7 +103,10 @@ def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
         return
     from fedward_imaging.evaluation.scores import metric_names
 
-    scores = len(metric_names(list(spec.data.regions), sys.maxsize))
+    regions = list(spec.data.regions)
+    evaluation = spec.evaluation
+    has_surface_dice = bool(spec.data.test_fraction or evaluation.external_sites or evaluation.surface_tolerance)
+    scores = len(metric_names(regions, needed_metrics(len(regions)), has_surface_dice))
     if scores > spec.evaluation.most_metrics:
         yield (
             f"{len(spec.data.regions)} regions have {scores} scores, and a site may report "

@@ -13,4 +13,4 @@ IN_A_SCRAPE = 16_384
 def most_important(names: Iterable[str], score: str, most: int) -> list[str]:
     """Return at most `most` names: the job's `score` or else dice first, and overall metrics before a region's."""
     first = score or "dice"
-    return sorted(names, key=lambda name: (name != first, "_" in name, name))[:most]
+    return sorted(names, key=lambda name: (name != first, "_" in name.removeprefix("surface_"), name))[:most]

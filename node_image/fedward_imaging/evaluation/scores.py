@@ -11,7 +11,7 @@ from scipy.spatial import cKDTree
 
 from fedward_imaging.boxes import bounding_box
 from fedward_imaging.datasets.layouts import BRATS_REGIONS
-from fedward_protocol.plan import MOST_METRICS
+from fedward_protocol.plan import MOST_METRICS, needed_metrics
 
 Mask = NDArray[np.bool_]
 
@@ -72,14 +72,13 @@ def score_regions(
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
     """Return the metrics that a case can have, in a job that allows `most`."""
-    names = ["dice", "hd95", "dice_et_present"] if "et" in regions else ["dice", "hd95"]
-    for metric in ("dice", "hd95"):
+    means = ("dice", "hd95", "surface_dice") if with_surface_dice else ("dice", "hd95")
+    names = list(means)
+    if "et" in regions and len(means) + 2 * len(regions) < needed_metrics(len(regions)):
+        names.append("dice_et_present")
+    for metric in means:
         if len(names) + len(regions) <= most:
             names += [f"{metric}_{region}" for region in regions]
-    if with_surface_dice:
-        for more in (["surface_dice"], [f"surface_dice_{region}" for region in regions]):
-            if len(names) + len(more) <= most:
-                names += more
     return names
 
 

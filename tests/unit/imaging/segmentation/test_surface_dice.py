@@ -6,7 +6,9 @@ import torch
 from monai.metrics import compute_surface_dice
 from scipy.ndimage import gaussian_filter
 
-from fedward_imaging.evaluation.scores import score_regions, surface_dice
+from fedward_imaging.evaluation.scores import metric_names, score_regions, surface_dice
+from fedward_protocol.plan import needed_metrics
+from fedward_protocol.shown_metrics import most_important
 
 
 @pytest.mark.filterwarnings("ignore::FutureWarning")
@@ -21,6 +23,17 @@ def test_surface_dice_is_monais(shape, spacing, tolerance):
     found = score_regions(["organ"], [("organ", *np.atleast_3d(*masks))], (*spacing, 1)[:3], tolerance_mm=tolerance)
 
     assert found["surface_dice"] == found["surface_dice_organ"] == pytest.approx(expected)
+
+
+@pytest.mark.parametrize("first", ["et", "liver"])
+@pytest.mark.parametrize("count", [30, 31, 62, 117])
+def test_the_mean_is_reported_with_any_number_of_regions(first, count):
+    regions = [first, *(f"organ{number}" for number in range(1, count))]
+    for most in (64, needed_metrics(count)):
+        names = metric_names(regions, most, with_surface_dice=True)
+        assert len(names) <= most
+        assert most_important(names, "", 3) == ["dice", "hd95", "surface_dice"]
+    assert f"hd95_{first}" in names
 
 
 def test_a_missed_region_and_a_rounded_spacing():
