@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 from fedward_cli.results.metrics import shown_overall
@@ -36,10 +36,10 @@ class Progress:
 
     Attributes:
         round: the open round, or the last one.
-        metric: the name of `value`; that of a mean of AUCs ends in `_mean_of_sites`.
         value: the job's metric of the last model that all sites evaluated, the mean over their cases.
         outcome: how the job ended; None while it runs.
         started: when this attempt started, in ISO 8601.
+        label: the name of `value` for people, if not `metric`; that of a mean of AUCs ends in `_mean_of_sites`.
     """
 
     name: str
@@ -54,11 +54,12 @@ class Progress:
     namespace: str = ""
     attempt: int = 0
     started: str | None = None
+    label: str = field(default="", compare=False)
 
 
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
     """Read the progress of a local run from its aggregator's status."""
-    metric, overall = shown_overall(plan.evaluation.metric, status.metrics)
+    metric, label = shown_overall(plan.evaluation.metric, status.metrics)
     absent = ", ".join(site.name for site in status.sites if site.state == "Absent")
     waiting = f"waiting for the training programs of {absent}" if status.state == "Waiting" and absent else ""
     means = ((site.name, mean) for site in status.sites for name, mean in site.metrics.items() if name == metric)
@@ -69,8 +70,9 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         message=status.failure.message or waiting,
         round=status.round,
         rounds=plan.rounds.count,
-        metric=overall,
-        value=dict(status.metrics).get(overall),
+        metric=metric,
+        label=label,
+        value=dict(status.metrics).get(metric),
         sites=tuple(
             SiteProgress(
                 site.name,

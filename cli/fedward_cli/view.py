@@ -17,7 +17,6 @@ from rich.text import Text
 from fedward_cli.errors import printable
 from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.remaining import RemainingTime, in_words
-from fedward_cli.results.metrics import OF_SITES
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
@@ -80,7 +79,7 @@ class LiveTable(View):
         done = progress.rounds if progress.outcome == "Completed" else max(0, progress.round - 1)
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
-        table = Table("site", "state", progress.metric.removesuffix(OF_SITES), "", box=None, padding=(0, 2, 0, 0))
+        table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
         shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES)
         for site in shown:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
@@ -119,7 +118,7 @@ def _summary(progress: Progress, seconds_left: float | None) -> str:
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
         f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
-        f"{progress.metric} {progress.value:.3f}" if progress.value is not None else "",
+        f"{progress.label or progress.metric} {progress.value:.3f}" if progress.value is not None else "",
         in_words(seconds_left) if seconds_left is not None else "",
         # A healthy state's message repeats the round.
         progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",

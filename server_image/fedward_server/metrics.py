@@ -17,7 +17,6 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
 from fedward_protocol.shown_metrics import IN_A_SCRAPE, most_important
@@ -131,8 +130,7 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield "metric", (metric,), value
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
-        mean = name_of_mean(plan.evaluation.metric)
-        yield "best_score", (mean if mean in state.scores else plan.evaluation.metric,), state.best_score
+        yield "best_score", (plan.evaluation.metric,), state.best_score
     states = [site_state(state, job.connections, name) for name in plan.sites]
     for each in SITE_STATES:
         yield "sites", (each,), states.count(each)

@@ -16,13 +16,14 @@ Evaluated = events.Report | events.SiteEvaluated
 def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, float]:
     """Return each metric's mean over all cases, and the AUC of the pooled histograms.
 
-    A mean of several sites' AUCs gets the name that `name_of_mean` returns.
+    A mean of several sites' AUCs is repeated under `name_of_mean`, by which views tell it from a pooled one.
     """
     auc = pooled_auc(Summaries.read(pb.Summaries.FromString(each.summaries)).histograms for each in reports)
     scores = {} if auc is None else {AUC: auc}
     for name in sorted(set(names) - scores.keys()):
         means = [each.metrics[name] for each in reports if name in each.metrics and each.metrics[name].count]
         if means:
-            shown = name_of_mean(name) if len(means) > 1 else name
-            scores[shown] = sum(mean.sum for mean in means) / sum(mean.count for mean in means)
+            scores[name] = sum(mean.sum for mean in means) / sum(mean.count for mean in means)
+        if len(means) > 1:
+            scores.setdefault(name_of_mean(name), scores[name])
     return scores

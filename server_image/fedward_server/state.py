@@ -7,7 +7,6 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fedward_protocol.plan import Plan, first_names
-from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -360,8 +359,7 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
     scores = combine(list(reports.values()), state.metric_names)
     state = replace(state, scores=scores or state.scores)
-    metric = state.plan.evaluation.metric
-    found = scores.get(metric, scores.get(name_of_mean(metric)))
+    found = scores.get(state.plan.evaluation.metric)
     before = state.best_score
     if found is None:
         return state

@@ -49,7 +49,7 @@ def of_job(job: Object) -> Progress:
     """Read the progress from a FederatedJob's status."""
     spec, status = job["spec"], job.get("status") or {}
     current = status.get("conditions") or ()
-    metric, overall = shown_overall((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or {})
+    metric, label = shown_overall((spec.get("evaluation") or {}).get("metric", ""), status.get("metrics") or {})
     reasons = (("Failed", "True"), ("Admitted", "False"), ("Running", "True"), ("Running", "False"))
     message = next(
         (
@@ -68,8 +68,9 @@ def of_job(job: Object) -> Progress:
         message=message,
         round=status.get("round", 0),
         rounds=status.get("rounds") or (spec.get("rounds") or {}).get("count", 0),
-        metric=overall,
-        value=(status.get("metrics") or {}).get(overall),
+        metric=metric,
+        label=label,
+        value=(status.get("metrics") or {}).get(metric),
         sites=tuple(
             SiteProgress(
                 site["name"],

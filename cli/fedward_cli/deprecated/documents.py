@@ -75,7 +75,7 @@ def of_run(out: Path) -> Document:
         "model": result.model and f"of round {result.model.round}: {out / 'model.safetensors'}",
         "logs": str(out / "logs"),
     }
-    score = "" if progress.value is None else f", {progress.metric} {progress.value:.3f}"
+    score = "" if progress.value is None else f", {progress.label or progress.metric} {progress.value:.3f}"
     return {
         "what": f"{result.name} in {out}: {progress.state}, round {progress.round} of {progress.rounds}{score}",
         "details": {name: text for name, text in details.items() if text},

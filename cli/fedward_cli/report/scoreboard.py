@@ -11,7 +11,7 @@ from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
 from fedward_cli.results.metrics import OF_SITES, by_relevance, is_quality, split_name
-from fedward_protocol.plan.evaluation import name_of_mean
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
@@ -140,8 +140,7 @@ class SplitScores:
         rows = []
         for gain in gains:
             joined = self.get(gain.site, gain.metric, gain.label)
-            # Only of the same cases does the score minus the gain give the other model's score.
-            if joined and joined.cases == gain.cases:
+            if joined and _are_weighted_alike(joined, gain):
                 both = [wording.number(joined.value - gain.value, joined), _value(joined)]
             else:
                 both = [UNKNOWN, UNKNOWN]
@@ -205,6 +204,13 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."
     if any(score.low is not None and 0 < (score.patients or 0) < _FEW_PATIENTS for score in overall):
         yield f"Fewer than {_FEW_PATIENTS} patients may include none of a model's rare failures."
+
+
+def _are_weighted_alike(score: Score, gain: Score) -> bool:
+    """Return whether the score minus the gain is the other model's score. Without sums, a mean is not over patients."""
+    if score.cases != gain.cases or score.statistic == "mean of sites":
+        return False
+    return score.metric == AUC or (score.patients or score.cases) == gain.patients
 
 
 def _value(score: Score | None) -> str:

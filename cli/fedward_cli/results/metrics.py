@@ -44,8 +44,8 @@ def shown_metric(chosen: str, found: Iterable[str]) -> str:
 
 
 def shown_overall(chosen: str, overall: Mapping[str, float]) -> tuple[str, str]:
-    """Return the names of the metric to show at a site, and in a job's status. They differ for a mean of AUCs."""
-    metric = shown_metric(chosen, (name.removesuffix(OF_SITES) for name in overall))
+    """Return the metric to show of a job's status, and its name for people. They differ for a mean of AUCs."""
+    metric = shown_metric(chosen, overall)
     return metric, name_of_mean(metric) if name_of_mean(metric) in overall else metric
 
 
@@ -83,13 +83,9 @@ def split_name(name: str, regions: Collection[str]) -> tuple[str, str]:
 
 
 def overall_metrics(by_site: dict[str, Metrics], pooled_auc: float | None) -> dict[str, float]:
-    """Return the means over sites, except that `auc` is the pooled AUC, and a mean of AUCs is named as one."""
-    found = {}
-    for name, value in mean_over_sites(by_site).items():
-        sites = sum(name in metrics and metrics[name].count > 0 for metrics in by_site.values())
-        found[name_of_mean(name) if sites > 1 else name] = value
+    """Return the means over sites, except that `auc` is the pooled AUC if there is one."""
+    found = mean_over_sites(by_site)
     if pooled_auc is not None:
-        found.pop(name_of_mean(AUC), None)
         found[AUC] = pooled_auc
     return found
 

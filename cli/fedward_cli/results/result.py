@@ -117,7 +117,7 @@ class Result(Record):
     direction: Literal["maximize", "minimize"] = "maximize"
     model: ModelRecord | None = None
     metrics: dict[str, Value] = {}
-    """Of the delivered model on the validation cases: means over sites, but `auc` is pooled."""
+    """Of the delivered model on the validation cases: means over sites; `auc` is pooled if there are histograms."""
     sites: tuple[SiteResult, ...] = ()
     nbytes_up: Count = 0
     nbytes_down: Count = 0

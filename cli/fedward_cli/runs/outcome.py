@@ -37,7 +37,6 @@ from fedward_cli.runs.observe import History
 from fedward_imaging.datasets.layouts import region_names
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import name_of_mean
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
@@ -72,7 +71,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         for site in closed.missing
     )
     unmeasured: list[Problem] = []
-    is_reported = plan.evaluation.metric in status.metrics or name_of_mean(plan.evaluation.metric) in status.metrics
+    is_reported = plan.evaluation.metric in status.metrics
     if ending.state == "Completed" and plan.evaluation.metric and not is_reported:
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))

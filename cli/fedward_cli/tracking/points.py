@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.results import ClosedRound, Result, RoundRecord
-from fedward_cli.results.metrics import overall_metrics
+from fedward_cli.results.metrics import Metrics, overall_metrics
 from fedward_cli.results.rounds import pooled_aucs
-from fedward_protocol.plan.evaluation import name_of_mean
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,9 +67,8 @@ def delivered_points(result: Result, at: float) -> list[Point]:
     if result.model is None:
         return []
     step = result.model.round
-    validated = overall_metrics({site.name: site.metrics for site in result.sites}, None)
-    # Earlier releases stored a mean of AUCs under the AUC's name.
-    metrics = result.metrics if result.scores or not validated else validated
+    is_pooled = any(curve.split == "validation" for curve in result.roc)
+    metrics = _with_named_means(result.metrics, [site.metrics for site in result.sites], is_pooled=is_pooled)
     points = [Point(f"delivered_{name}", value, step, at) for name, value in metrics.items()]
     for score in result.scores:
         if score.split == "validation" or score.label:
@@ -86,11 +85,23 @@ def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
     """Return the means over sites, and over all cases of the metric that chooses the best model."""
     pooled_auc = pooled_aucs(parts).get(parts[0].evaluated_round)
     values = overall_metrics({part.site: part.metrics for part in parts}, pooled_auc)
+    values = _with_named_means(values, [part.metrics for part in parts], is_pooled=pooled_auc is not None)
     means = [part.metrics[chosen_by] for part in parts if chosen_by in part.metrics]
     if count := sum(mean.count for mean in means):
-        name = name_of_mean(chosen_by) if len(means) > 1 else chosen_by
-        values[f"{name}_over_cases"] = sum(mean.sum for mean in means) / count
+        values[f"{chosen_by}_over_cases"] = sum(mean.sum for mean in means) / count
+    if chosen_by == AUC and pooled_auc is not None:
+        values[f"{AUC}_over_cases"] = pooled_auc
     return values
+
+
+def _with_named_means(values: dict[str, float], sites: Sequence[Metrics], *, is_pooled: bool) -> dict[str, float]:
+    """Repeat each mean of several sites' AUCs under a name that marks it as one."""
+    named = dict(values)
+    for name, value in values.items():
+        is_of_several = sum(name in metrics for metrics in sites) > 1
+        if is_of_several and not (is_pooled and name == AUC):
+            named.setdefault(name_of_mean(name), value)
+    return named
 
 
 def _federation_values(parts: Sequence[RoundRecord], closed: ClosedRound) -> dict[str, float]:

@@ -104,7 +104,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "choices": seen.notes.choices or None,
         "metrics": metrics,
-        "score": _score(metrics or {}, evaluation_of(seen.spec).metric),
+        "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,
@@ -123,8 +123,12 @@ def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dic
     return {name: round(means[name], 6) for name in most_important(names, score, most)}
 
 
-def _score(metrics: Mapping[str, float], metric: str) -> float | None:
-    return metrics.get(metric, metrics.get(name_of_mean(metric)))
+def _note_on_score(seen: Observed) -> str:
+    """Return an addition to the message that kubectl shows beside the score."""
+    metrics = seen.progress.metrics if seen.progress else seen.status.get("metrics") or {}
+    metric = evaluation_of(seen.spec).metric
+    mean = name_of_mean(metric)
+    return "; the score is a mean of the sites' AUCs, not the pooled AUC" if mean != metric and mean in metrics else ""
 
 
 def _model(progress: pb.JobStatus | None) -> Status | None:
@@ -211,7 +215,8 @@ def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[St
         yield Finding("Admitted", True, "Planned", f"the plan is made for {len(seen.sites)} sites")
     else:
         yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
-    yield Finding("Running", stage is Stage.RUNNING and why is None, state, _explain(seen, decision))
+    message = _explain(seen, decision) + _note_on_score(seen)
+    yield Finding("Running", stage is Stage.RUNNING and why is None, state, message)
     yield _quorum(seen, stage, sites)
     yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)
     outcome = why or Problem(stage.name.capitalize(), "")

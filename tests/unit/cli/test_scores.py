@@ -15,7 +15,9 @@ from fedward_cli.errors import InputError
 from fedward_cli.main import app
 from fedward_cli.progress import of_status
 from fedward_cli.report.comparison import compare_runs
+from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
+from fedward_cli.report.table import UNKNOWN
 from fedward_cli.results import read_result, read_rounds, shown_metric
 from fedward_cli.runs.folder import Folder
 from fedward_cli.runs.outcome import Ending, write_ended_job
@@ -112,13 +114,16 @@ def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["auc", "val_AUROC"])
-def test_a_mean_of_aucs_is_never_called_the_auc(tmp_path, name):
+def test_a_mean_of_aucs_keeps_its_key_and_is_labelled_for_people(tmp_path, name):
     result = ended(tmp_path, {"north": plain(**{name: 0.73}), "south": plain(**{name: 0.56})})
 
-    assert result.metrics == {f"{name}_mean_of_sites": pytest.approx(0.645)}
+    assert result.metrics == {name: pytest.approx(0.645)}
     points = points_of(read_rounds(tmp_path), None, name) + delivered_points(result, 0)
-    assert all("mean_of_sites" in point.name for point in points if point.site is None)
-    live = of_status(Folder(tmp_path).read_plan(), pb.JobStatus(metrics=result.metrics))
+    label = f"{name}_mean_of_sites"
+    keys = (name, f"{name}_over_cases", f"delivered_{name}", label, f"delivered_{label}")
+    assert {each.name: each.value for each in points if each.site is None} == pytest.approx(dict.fromkeys(keys, 0.645))
+    live = of_status(Folder(tmp_path).read_plan(), pb.JobStatus(metrics=result.metrics | {label: 0.645}))
+    assert live.label == label
     assert {live.metric: live.value} == result.metrics
     for text in texts(tmp_path):
         assert "is not the AUC of all cases" in text
@@ -144,6 +149,13 @@ def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
         assert "(-0.130 to +0.130) not clearly different" in text
         assert "(-0.225 to -0.175) worse" in text
         assert "all sites 10 0.660 0.630 -0.030" in text
+
+
+def test_a_gain_over_patients_is_not_subtracted_from_a_mean_over_sites(tmp_path):
+    tests = {"north": per_case(dice=[0.9] * 9, gains=[0] * 9), "south": per_case(dice=[0.5] * 3, gains=[0.4] * 3)}
+    tests["south"]["summaries"].ClearField("moments")
+    (split,) = scoreboard(ended(tmp_path, {}, tests, evaluation={"trainAlone": True}))
+    assert [row[2] for row in split.worth_joining().rows] == [UNKNOWN, "0.900", "0.100"]
 
 
 def test_sites_that_a_figure_leaves_out_are_named(tmp_path):

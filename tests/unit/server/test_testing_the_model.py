@@ -24,13 +24,13 @@ def test_the_auc_is_that_of_all_cases_together():
 @pytest.mark.parametrize(
     ("name", "suffix"), [("auc", "_mean_of_sites"), ("valAUROC", "_mean_of_sites"), ("glaucoma", "")]
 )
-def test_a_mean_of_aucs_is_named_so(name, suffix):
+def test_a_mean_of_aucs_keeps_its_name_and_is_marked(name, suffix):
     job = SimulatedJob(metric=name).start()
     job.submit("east", {name: (1, 1)})
     job.submit("north", {name: (0.5, 1)})
     job.close()
-    assert job.state.scores == {name + suffix: 0.75}
-    assert job.sample("best_score", metric=name + suffix) == 0.75
+    assert job.state.scores == {name: 0.75, name + suffix: 0.75}
+    assert job.sample("best_score", metric=name) == job.sample("metric", metric=name) == 0.75
 
 
 def selected(**changes):

@@ -75,6 +75,15 @@ def test_the_score_uses_the_jobs_metric():
     assert "score" not in SimulatedJob().started().after(10, **RUNNING | metric).status
 
 
+def test_a_score_that_is_a_mean_of_aucs_is_explained():
+    metric = {"spec": spec(evaluation={"metric": "auc"})}
+    for marker in ({}, {"auc_mean_of_sites": 0.7}):
+        measured = {"progress": progress("Evaluating", 3, metrics={"auc": 0.7} | marker)}
+        status = SimulatedJob().started().after(10, **RUNNING | measured | metric).status
+        assert status["score"] == status["metrics"]["auc"] == 0.7
+        assert ("not the pooled AUC" in str(status["conditions"])) == bool(marker)
+
+
 def test_a_job_that_ended_early_shows_its_last_round_and_the_reason():
     early = "training ended after round 3 of 5: dice did not improve in the last 2 evaluations"
     observed = {"progress": progress("Evaluating", 3, ended_early=early)}
