@@ -25,7 +25,7 @@ async def wait_for_sites(job: Job) -> None:
 
 def _needed_until(job: Job, ended_at: float) -> float:
     times = [ended_at]
-    for site in job.state.expected_sites:
+    for site in job.state.sites.keys() - job.state.dismissed_sites:
         connection = job.connections.of(site)
         is_connected = connection.session is not None
         if is_connected:

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 from tests.unit.server.aggregator_bench import REF, Bench, ManualClock, SiteClient
 
-from fedward_protocol.plan import Rounds
+from fedward_protocol.plan import Evaluation, Rounds
 from fedward_protocol.tensors import write_tensors
 from fedward_protocol.wire import federation_pb2 as pb
-from fedward_server.lingering import wait_for_sites
+from fedward_server.lingering import LINGER_S, wait_for_sites
 
 
 @pytest.mark.parametrize("comes_back", [True, False])
@@ -37,4 +37,18 @@ async def test_a_site_has_a_minute_to_resume_its_transfer(tmp_path, comes_back):
             assert [chunk.data async for chunk in site.stub.FetchModel(rest)] == [b"\0"]
         else:
             await clock.advance(61)
+        await waiting
+
+
+async def test_an_external_site_has_time_to_request_the_model(tmp_path):
+    write_tensors(tmp_path / "initial.safetensors", {"w": np.zeros(1, "f4")})
+    clock = ManualClock()
+    rounds = Rounds(count=1, quorum=1, deadline_s=60, grace_s=0)
+    bench = Bench(tmp_path, clock, evaluation=Evaluation(external_sites=("north",)), rounds=rounds)
+    async with bench.running(), SiteClient(bench) as site:
+        await site.attend()
+        waiting = asyncio.create_task(wait_for_sites(bench.job))
+        await bench.job.journal.read()  # lets the task begin
+        assert not waiting.done()
+        await clock.advance(LINGER_S + 1)
         await waiting
