@@ -148,7 +148,10 @@ class Transfers:
         self, parts: AsyncIterator[pb.UpdatePart], context: Context
     ) -> AsyncGenerator[pb.UpdateReply]:
         job, started = self._job, self._job.clock.now()
-        header = (await anext(parts, pb.UpdatePart())).header
+        first = await anext(parts, None)
+        if first is None:  # the link broke; an empty header would count as a false identity
+            return
+        header = first.header
         async with refusing(job, "SubmitUpdate", header.site, context):
             check_site(peer_identity(context), header.site, job.state)
         receipt = pb.Receipt(job=header.job, site=header.site, round=header.round, digest=header.digest)
