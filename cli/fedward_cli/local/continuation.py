@@ -84,7 +84,7 @@ def continue_run(folder: Folder, job: JobFile, say: Callable[[str], None]) -> No
         weights = f" with --set model.initial.file={shlex.quote(str(folder.model))}" if folder.model.exists() else ""
         raise InputError(f"{folder.out}: cannot take more rounds: {obstacle}; start a run in another --out{weights}")
 
-    trained = [record.model_dump_json(by_alias=True) + "\n" for record in read_rounds(folder.out) if record.samples]
+    trained = [each.model_dump_json(by_alias=True) + "\n" for each in read_rounds(folder.out) if each.has_update]
     archive = _archive(folder, before)
     for pattern in _OUTDATED:
         for path in folder.out.glob(pattern):

@@ -46,7 +46,7 @@ class Seconds(Record):
 
 
 class RoundRecord(Record):
-    """A line of `metrics.jsonl`: one site's part in a round, or (without samples) its evaluation of the last model."""
+    """A line of `metrics.jsonl`: one site's part in a round, or its evaluation of the last model."""
 
     attempt: AttemptNumber = 1
     round: Number
@@ -66,6 +66,11 @@ class RoundRecord(Record):
     seconds: Seconds = Seconds()
     release: Release | None = None
     received_at: UnixTime | None = None
+
+    @property
+    def has_update(self) -> bool:
+        """Whether the site trained. Secure aggregation hides `samples`."""
+        return bool(self.samples or self.nbytes_up)
 
 
 class ClosedRound(Record):

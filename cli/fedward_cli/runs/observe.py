@@ -179,7 +179,8 @@ class History:
 
     def _write_complete(self) -> None:
         """Write the parts of closed rounds (a site's waiting time is known then), and evaluations."""
-        ready = [key for key, part in sorted(self._pending.items()) if part.round in self.closed or part.samples == 0]
+        pending = sorted(self._pending.items())
+        ready = [key for key, part in pending if part.round in self.closed or not _has_update(part)]
         models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
         aucs = {model: pooled_auc(site.histograms for site in self.summaries(model).values()) for model in models}
         with self._metrics.open("a", encoding="utf-8") as file:
@@ -192,10 +193,14 @@ class History:
                     file.write(_line(self.records[-1]))
 
 
+def _has_update(part: pb.SiteRound) -> bool:
+    return bool(part.samples or part.nbytes)  # secure aggregation hides the samples
+
+
 def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobStatus) -> RoundRecord:
     """Convert one site's part in a round; numbers that the site cannot mean are dropped."""
     report, release = part.report, part.release
-    has_waited = closed and part.samples and part.received_at
+    has_waited = closed and _has_update(part) and part.received_at
     return RoundRecord(
         attempt=status.attempt or 1,
         round=part.round,
@@ -204,7 +209,7 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
         weight=part.weight,
         metrics=means(report.metrics),
         evaluated_round=part.evaluated_round,
-        train_loss=report.train_loss if part.samples and abs(report.train_loss) <= LARGEST else None,
+        train_loss=report.train_loss if _has_update(part) and abs(report.train_loss) <= LARGEST else None,
         steps=report.steps,
         nbytes_up=part.nbytes,
         nbytes_down=part.nbytes_down or status.latest.nbytes,
@@ -224,7 +229,7 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
             meaningful=release.meaningful,
             nbytes_in=release.nbytes_in,
         )
-        if part.samples
+        if _has_update(part)
         else None,
         received_at=part.received_at or None,
     )

@@ -125,7 +125,7 @@ class RunLogger:
         closed = [each for each in read_closed(self._folder.out) if each.round > self.logged]
         parts = read_rounds(self._folder.out) if closed else ()
         for each in closed:
-            trained = [part for part in parts if part.round == each.round and part.samples]
+            trained = [part for part in parts if part.round == each.round and part.has_update]
             self._log(run_id, points_of(trained, each, self._plan.evaluation.metric))
             self._client.set_tag(run_id, ROUND_TAG, each.round)
             self.logged = each.round
@@ -140,7 +140,7 @@ class RunLogger:
         run_id, result = run.info.run_id, self._result()
         ended_at = result.finished_at.timestamp() if result and result.finished_at else time.time()
         if result and result.state == "Completed":
-            final = [part for part in read_rounds(self._folder.out) if not part.samples]
+            final = [part for part in read_rounds(self._folder.out) if not part.has_update]
             self._log(run_id, points_of(final, None, self._plan.evaluation.metric))
             self._log(run_id, delivered_points(result, ended_at))
         if result:

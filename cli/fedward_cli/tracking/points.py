@@ -115,7 +115,8 @@ def _federation_values(parts: Sequence[RoundRecord], closed: ClosedRound) -> dic
         "wait_seconds": closed.wait_seconds,
         "aggregate_seconds": closed.aggregate_seconds,
     }
-    losses = [(part.train_loss, part.samples) for part in parts if part.train_loss is not None]
+    # Secure aggregation hides the samples, so each site counts the same.
+    losses = [(part.train_loss, part.samples or 1) for part in parts if part.train_loss is not None]
     if losses:
         values["train_loss"] = sum(loss * n for loss, n in losses) / sum(n for _, n in losses)
     return values
@@ -124,12 +125,12 @@ def _federation_values(parts: Sequence[RoundRecord], closed: ClosedRound) -> dic
 def _site_values(part: RoundRecord) -> dict[str, float]:
     """Return what a site did in a round."""
     values: dict[str, float] = {
-        "samples": part.samples,
-        "weight": part.weight,
         "bytes_up": part.nbytes_up,
         "bytes_down": part.nbytes_down,
         **{f"{stage}_seconds": seconds for stage, seconds in part.seconds},
     }
+    if part.samples:
+        values |= {"samples": part.samples, "weight": part.weight}
     if part.train_loss is not None:
         values["train_loss"] = part.train_loss
     if part.release is not None and part.release.spent_epsilon > 0:
@@ -160,10 +161,10 @@ class TensorBoard:
         """
         points = []
         for closed in rounds:
-            parts = [record for record in records if record.round == closed.round and record.samples]
+            parts = [record for record in records if record.round == closed.round and record.has_update]
             points += points_of(parts, closed, self._metric)
         if is_over:
-            points += points_of([record for record in records if not record.samples], None, self._metric)
+            points += points_of([record for record in records if not record.has_update], None, self._metric)
         for point in points:
             self._writer(point.site or "").add_scalar(point.name, point.value, point.step, wall_time=point.at)
         for writer in self._writers.values():
