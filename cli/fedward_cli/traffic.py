@@ -39,27 +39,43 @@ class FirstModel:
 def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> dict[str, str]:
     """Return the section `traffic` of `fedward plan`; `required` are the hospitals' own filters by site."""
     layout = model.layout
-    chains = [(*plan.privacy.filters, *required.get(site, ())) for site in plan.sites]
+    chains = _chains(plan, required)
     updates = [_update(plan, model, filters) for filters in chains]
     noisy = [any(isinstance(each, GaussianNoise | SparseVector) for each in filters) for filters in chains]
     shared = layout.offsets.keys() - unshared_tensors(layout, plan.model)
     if plan.aggregation.is_secure:
-        uploads = [sum(layout.spec(name).nbytes for name in shared)] * len(plan.sites)
+        uploads = [sum(layout.spec(name).nbytes for name in shared)] * len(chains)
     else:
         encoding = plan.transport.encoding
         uploads = [_nbytes(model, each, encoding, has_noise=noise) for each, noise in zip(updates, noisy, strict=True)]
     download = _download(plan, model, updates, has_noise=any(noisy))
-    total = sum(layout.nbytes + plan.rounds.count * (upload + download) for upload in uploads)
+    total = len(plan.sites) * layout.nbytes + plan.rounds.count * sum(upload + download for upload in uploads)
     section = {
         "firstModel": decimal(layout.nbytes),
         "uploadPerSiteAndRound": decimal(max(uploads)),
         "downloadPerSiteAndRound": decimal(download),
         "wholeJob": decimal(total),
     }
-    if (undeclared := model.frozen & shared) and (any(noisy) or plan.aggregation.is_secure):
-        effect = "noise changes" if any(noisy) else "secure aggregation sends"
-        section["warning"] = f"{effect} frozen tensors such as {min(undeclared)}; name the others in model.trainable"
+    if warning := noise_warning(plan, model, required):
+        section["warning"] = warning
+    elif plan.aggregation.is_secure and (undeclared := model.frozen & shared):
+        section["warning"] = _frozen_warning("secure aggregation sends", undeclared)
     return section
+
+
+def noise_warning(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> str | None:
+    """Return a warning if the noise of any site's filters reaches tensors that the program has frozen."""
+    changed = {name for filters in _chains(plan, required) for name in _update(plan, model, filters)}
+    noisy = model.frozen & changed
+    return _frozen_warning("noise changes", noisy) if noisy and plan.rounds.count else None
+
+
+def _frozen_warning(effect: str, names: frozenset[str]) -> str:
+    return f"{effect} frozen tensors such as {min(names)}; name the others in model.trainable"
+
+
+def _chains(plan: Plan, required: Mapping[str, Sequence[Filter]]) -> list[tuple[Filter, ...]]:
+    return [(*plan.privacy.filters, *required.get(site, ())) for site in plan.training_sites]
 
 
 def _update(plan: Plan, model: FirstModel, filters: Sequence[Filter]) -> Shares:

@@ -1,13 +1,15 @@
-"""Which of a model's tensors are frozen or tied, for the estimate of `fedward plan`. No transfer depends on it."""
+"""Which of a model's tensors are frozen or tied, for the CLI's estimates and warnings. No transfer depends on it."""
 
 from __future__ import annotations
 
 import json
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 
 from fedward.models import Model, unwrapped
+from fedward_protocol.files import write_file
 
 VARIABLE = "FEDWARD_TENSOR_ROLES"
 """Environment variable that names the file to write."""
@@ -17,6 +19,12 @@ def write_roles(model: Model) -> None:
     """Write the names of parameters without gradients, and all names of a tensor but its first, if that is wanted."""
     if VARIABLE not in os.environ:
         return
+    # A module with its own named_parameters(), or a tensor without storage, must not fail the job.
+    with suppress(TypeError, RuntimeError):
+        write_file(Path(os.environ[VARIABLE]), json.dumps(_roles(model)))
+
+
+def _roles(model: Model) -> dict[str, list[str]]:
     module = unwrapped(model)
     frozen = []
     if hasattr(module, "named_parameters"):
@@ -27,4 +35,4 @@ def write_roles(model: Model) -> None:
         memory = each.data_ptr() if hasattr(each, "data_ptr") else id(each)
         first.setdefault((memory, tuple(each.shape)), name)
     tied = sorted(tensors.keys() - first.values())
-    Path(os.environ[VARIABLE]).write_text(json.dumps({"frozen": frozen, "tied": tied}))
+    return {"frozen": frozen, "tied": tied}

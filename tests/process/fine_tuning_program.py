@@ -1,10 +1,19 @@
 """A program with a frozen backbone, a head with two names, and a tensor that it unfreezes in round 3."""
 
+from types import SimpleNamespace
+
 import numpy as np
 
 import fedward
 
 HEAD = 20_000
+
+
+class Module(dict):
+    """Names its frozen parameters as a torch module does."""
+
+    def named_parameters(self, **_):
+        return [(name, SimpleNamespace(requires_grad=name != "backbone")) for name in self]
 
 
 def initial_model():
@@ -19,7 +28,7 @@ def step(site, number):
 
 
 if __name__ == "__main__":
-    model = initial_model()
+    model = Module(initial_model())
     federation = fedward.connect(model)
     for task in federation:
         task.load(model)

@@ -17,8 +17,10 @@ from tests.process.toy_federation import SITES, documents, federate
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Addresses, Commands, Ports
 from fedward_cli.plan import plan_document
-from fedward_cli.results import read_rounds
+from fedward_cli.results import read_closed, read_rounds
 from fedward_cli.runs.folder import Folder, begin
+from fedward_cli.tracking.points import points_of
+from fedward_cli.view import Lines
 from fedward_server.journal import read_events
 
 pytestmark = pytest.mark.process
@@ -102,3 +104,18 @@ def test_changing_a_tensor_that_is_not_trainable_fails_the_job(tmp_path):
     result = federate(tmp_path, overrides=(*SETTINGS, *ALONE, "model.trainable=[head, tied]"), program=PROGRAM)
     assert result.state == "Failed"
     assert "training changed late; add it to model.trainable" in result.model_dump_json()
+
+
+def test_a_run_with_noise_and_masks_reports_its_epsilon_and_the_changed_backbone(tmp_path):
+    noise = "privacy.filters=[{name: gaussianNoise, maxNorm: 0.001, multiplier: 5}]"
+    settings = (*SETTINGS, noise, "aggregation.secure=true", "rounds.count=1")
+    lines = []
+    result = federate(tmp_path, Lines(lines.append), settings, PROGRAM)
+    assert [site.spent_epsilon > 0 for site in result.sites] == [True] * 3
+    trained = [each for each in read_rounds(tmp_path / "out") if each.has_update]
+    parts = [each.model_copy(update={"train_loss": loss}) for each, loss in zip(trained, (1, 2, 6), strict=True)]
+    points = points_of(parts, read_closed(tmp_path / "out")[0], "dice")
+    assert [each.value for each in points if each.key == "train_loss"] == [3]
+    (problem,) = result.problems
+    assert "noise changes frozen tensors such as backbone" in problem.detail
+    assert "\n".join(lines).count(f"warning: {problem.detail}") == 1

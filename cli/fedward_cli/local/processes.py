@@ -18,7 +18,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import IO, cast
 
-from fedward import forkserver
+from fedward import forkserver, tensor_roles
 from fedward_cli.installation import require
 from fedward_cli.local import machine, reaper
 from fedward_cli.runs.folder import Attempt, Folder
@@ -87,7 +87,8 @@ class Commands:
         folder = self._folder
         weights = ("--weights", str(folder.weights)) if self._attempt.plan.model.initial else ()
         arguments = ("--plan", str(folder.plan), "--out", str(folder.initial), *weights)
-        return self._training("initialise", "initialise", *arguments, gpus="")
+        command = self._training("initialise", "initialise", *arguments, gpus="")
+        return replace(command, environment={**command.environment, tensor_roles.VARIABLE: str(folder.tensor_roles)})
 
     def aggregator(self) -> Command:
         folder, addresses = self._folder, self._addresses

@@ -9,7 +9,7 @@ import re
 import signal
 import tempfile
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -45,6 +45,7 @@ from fedward_cli.runs.label_values import write_label_values
 from fedward_cli.runs.observe import History, observe
 from fedward_cli.runs.outcome import Ending, deliver, result_of
 from fedward_cli.tracking.points import TensorBoard
+from fedward_cli.traffic import FirstModel, noise_warning
 from fedward_cli.view import View
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
@@ -239,10 +240,20 @@ class _Run:
                 self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
+        problems += tuple(self._frozen_tensor_problems())
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
+
+    def _frozen_tensor_problems(self) -> Iterator[Problem]:
+        """Yield a warning if noise changes tensors that the program has frozen."""
+        if not (self.folder.initial.exists() and self.folder.tensor_roles.exists()):
+            return
+        model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
+        required = {site: policy.spec.privacy.required_filters for site, policy in self.job.policies.items()}
+        if warning := noise_warning(self.attempt.plan, model, required):
+            yield Problem(reason="FrozenTensorsChanged", detail=warning)
 
     async def _watch_disk(self) -> None:
         """Report a full disk: the round stalls, and the processes may not even be able to log that."""
@@ -276,11 +287,13 @@ class _Run:
         plan, aggregator, initialise = self.attempt.plan, tasks["aggregator"], tasks.get("initialise")
         pending: set[asyncio.Future[Any]] = {observer, *tasks.values()}
         while not aggregator.done():
-            _, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+            ended, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
             if observer.done():
                 observer.result()  # raises if the records cannot be written
             if initialise and _has_failed(initialise):
                 return self._failure("initialise")
+            for problem in self._frozen_tensor_problems() if initialise in ended else ():
+                self.view.say(f"warning: {problem.detail}")
             if self._count_sites(tasks) < plan.rounds.quorum:
                 await asyncio.wait({aggregator}, timeout=_GRACE_S)  # it may notice the same
                 break

@@ -34,6 +34,7 @@ class Folder:
         self.operator_key = self.run / "operator.pub"
         self.aggregator = self.run / "aggregator"
         self.initial = self.aggregator / "initial.safetensors"
+        self.tensor_roles = self.run / "tensor-roles.json"
         self.weights = self.run / "weights.safetensors"
         self.model = self.out / "model.safetensors"
         self.bundle = self.out / "bundle"

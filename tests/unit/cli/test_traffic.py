@@ -7,7 +7,7 @@ from tests.process.toy_federation import documents
 from fedward import tensor_roles
 from fedward.models import arrays_of
 from fedward_cli.traffic import FirstModel, traffic
-from fedward_protocol.tensors import write_tensors
+from fedward_protocol.tensors import Layout, TensorSpec, write_tensors
 
 NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
 
@@ -19,6 +19,7 @@ NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"
         (("transport.encoding=fp16",), "20.0 kB", "40.0 kB", False),
         ((NOISE,), "480.0 kB", "480.2 kB", True),
         ((NOISE, 'model.trainable=["[12].*"]'), "80.0 kB", "80.0 kB", False),
+        ((NOISE[:-1] + ", {name: exclude, tensors: [0.weight]}]",), "80.0 kB", "80.0 kB", False),
         (("aggregation.secure=true",), "480.0 kB", "40.0 kB", True),
     ],
 )
@@ -30,3 +31,9 @@ def test_frozen_and_tied_parameters_count_only_with_noise_or_masks(tmp_path, mon
     write_tensors(tmp_path / "model", arrays_of(model))
     shown = traffic(documents(tmp_path, settings).plan(), FirstModel.read(tmp_path / "model", tmp_path / "roles"), {})
     assert (shown["uploadPerSiteAndRound"], shown["downloadPerSiteAndRound"], "warning" in shown) == (up, down, warns)
+
+
+def test_an_external_site_fetches_one_model_and_sends_nothing(tmp_path):
+    plan = documents(tmp_path, ("evaluation.externalSites=[east]",)).plan()
+    megabyte = FirstModel(Layout.of([TensorSpec("w", "F32", (250_000,))]))
+    assert traffic(plan, megabyte, {})["wholeJob"] == "15.0 MB"  # 3 models, and 2 sites × 3 rounds × 2 directions
