@@ -18,11 +18,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
+from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from hack.processes import DAY, anonymous_memory
 from tests.cluster.commands import fedward, kubectl_of
-from tests.cluster.conftest import control_plane
 from tests.cluster.operators import Federation, end_pod, read_secret, resource, the_pod
 
 from bench import Row
@@ -43,7 +43,7 @@ def rows(sites: str = "100", metrics: str = "237") -> Iterator[Row]:
     """By default, Dice and HD95 of 117 regions, with the longest names that are allowed."""
     names = ["dice", *(f"dice_{number}_".ljust(64, "x") for number in range(1, int(metrics)))]
     with tempfile.TemporaryDirectory(prefix="fedward-bench-") as name, Ports() as stack:
-        plane = stack.enter_context(control_plane(Path(name) / "plane", "hub"))
+        plane = stack.enter_context(simulated_cluster(Path(name) / "plane", "hub"))
         federation = make_federation(plane, plane, Path(name) / "federation")
         members = _invite(federation, int(sites))
         stack.enter_context(heartbeats(federation, members))

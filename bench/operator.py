@@ -16,9 +16,9 @@ from typing import Any
 from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
+from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from tests.cluster.commands import run_kubectl
-from tests.cluster.conftest import control_plane
 from tests.cluster.operators import GROUP, POLICY, ROOT, Federation, Operator
 
 from bench import Row
@@ -45,7 +45,10 @@ def rows() -> Iterator[Row]:
             yield from burst(plane, folder / "burst")
         finally:
             plane.stop()
-        with control_plane(folder / "hub", "hub") as hub, control_plane(folder / "hospital", "hospital") as hospital:
+        with (
+            simulated_cluster(folder / "hub", "hub") as hub,
+            simulated_cluster(folder / "hospital", "hospital") as hospital,
+        ):
             seconds = start_seconds(hub, hospital, folder / "start")
         yield Row("apply to trainer pod, 20 sites, 95th percentile", seconds, "s", 1)
 

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 from hack.kube.build import MISSING, binaries
-from hack.kube.control_plane import ControlPlane
+from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import PATIENCE_S, wait_until
 from tests.cluster.commands import run_kubectl
 from tests.cluster.operators import POLICY, ROOT, Federation, jobs
@@ -20,18 +20,10 @@ _numbers = itertools.count()
 @contextlib.contextmanager
 def control_plane(folder, name):
     """An API server with its controllers, scheduler and two nodes with GPUs."""
-    found = binaries()
-    if found is None:
+    if binaries() is None:
         pytest.skip(MISSING)
-    plane = ControlPlane(found, folder)
-    try:
-        plane.start()
-        plane.start_controllers()
-        plane.start_scheduler()
-        plane.start_nodes(f"{name}-1", f"{name}-2")
+    with simulated_cluster(folder, name) as plane:
         yield plane
-    finally:
-        plane.stop()
 
 
 @pytest.fixture(scope="session")
