@@ -117,7 +117,8 @@ def _member(name: str, member: Any, level: int) -> Iterator[str]:
     if inspect.isfunction(member):
         yield f"```python\n{_signature(name, member)}\n```"
     elif inspect.isclass(member):
-        fields = [f"{field}: {kind}" for field, kind in inspect.get_annotations(member).items() if field[0] != "_"]
+        public = {field: kind for field, kind in inspect.get_annotations(member).items() if field[0] != "_"}
+        fields = [f"{field}: {getattr(kind, '__forward_arg__', kind)}" for field, kind in public.items()]
         yield "\n".join(["```python", *fields, "```"]) if fields else ""
     yield from _docstring(inspect.cleandoc(member.__doc__ or ""))
     for attribute, value in vars(member).items() if inspect.isclass(member) else ():
