@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import os
-import re
 import struct
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
@@ -23,6 +18,7 @@ from pydicom.pixels.utils import pixel_array
 from fedward_imaging.dicom.attributes import PIXEL_TAGS, Attributes, transfer_syntax
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
 from fedward_imaging.dicom.files import Source, open_source
+from fedward_imaging.dicom.gdcm import decompress_with_gdcm
 
 MOST_PIXELS = 1 << 26
 """Of one frame: 8,192 × 8,192. A mammogram has half as many at most."""
@@ -31,8 +27,6 @@ MOST_FRAMES = 100_000
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)
 """pydicom's plugin for these is under the GPL."""
 _JPEG_FRAME_MARKERS = (0xC0, 0xC1, 0xC2, 0xC3, 0xF7)
-_CORRUPT_JPEG = re.compile(rb"Corrupt JPEG data: (?!\d extraneous)|Premature end|Must downscale")
-"""The JPEG library prints these and returns wrong pixels. A few extraneous bytes are padding."""
 _WRONG_SIZE = "an image has another size than its header states; export the series again"
 
 
@@ -165,7 +159,7 @@ def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[
             raise DicomError(CUT_SHORT)
     image = _bare_image(stream, syntax, pixels)
     if syntax in _GDCM_SYNTAXES:
-        return _decompress_with_gdcm(image)
+        return decompress_with_gdcm(image)
     return get_decoder(syntax).as_array(image, raw=True)[0]
 
 
@@ -201,32 +195,3 @@ def _bare_image(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> Dataset:
     image.PixelRepresentation = int(pixels.kind == "i")
     image.add_new("PixelData", "OB", encapsulate([stream]))
     return image
-
-
-def _decompress_with_gdcm(image: Dataset) -> NDArray[Any]:
-    import SimpleITK
-
-    try:
-        with TemporaryDirectory() as folder:
-            path = Path(folder, "frame.dcm")
-            image.save_as(path, enforce_file_format=True)
-            messages = Path(folder, "messages")
-            with _native_errors_to(messages):
-                decoded = SimpleITK.ReadImage(path, imageIO="GDCMImageIO")
-            if _CORRUPT_JPEG.search(messages.read_bytes()):
-                raise DicomError("a file's compressed pixels are damaged; copy or export it again")
-            return np.asarray(SimpleITK.GetArrayFromImage(decoded))
-    except OSError as error:
-        raise DicomError("decoding JPEG needs a temporary file; set TMPDIR to a writable folder") from error
-
-
-@contextmanager
-def _native_errors_to(path: Path) -> Iterator[None]:
-    with path.open("wb") as file:
-        original = os.dup(2)
-        try:
-            os.dup2(file.fileno(), 2)
-            yield
-        finally:
-            os.dup2(original, 2)
-            os.close(original)

@@ -117,3 +117,14 @@ def test_lossy_and_deflated_pixels_equal_what_itk_reads(name):
 def test_what_is_no_scan_is_refused(name, reason):
     with pytest.raises(DicomError, match=reason):
         volume_in(BUNDLED / f"{name}.dcm")
+
+
+def test_a_jpeg_that_crashes_its_decoder_costs_only_its_series(data, tmp_path):
+    folder = data / "dicom-vendors/jpeg_lossless"
+    content = bytearray(min((folder / "dicom").iterdir()).read_bytes())
+    content[content.index(b"\xff\xd8\xff\xc3") + 6] = 200  # bits for each pixel
+    (tmp_path / "slice").write_bytes(content)
+    with pytest.raises(DicomError, match="damaged"):
+        volume_in(tmp_path)
+    volume = volume_in(folder / "dicom")
+    assert np.array_equal(volume.values, answer(folder / "reference.nii.gz", volume.grid))
