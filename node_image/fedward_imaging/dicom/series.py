@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import math
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -13,6 +15,9 @@ from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.frames import SCOUT_TYPES, Frame
 from fedward_imaging.dicom.headers import RADIOGRAPHS, Header, SeriesInfo
 from fedward_imaging.dicom.pixels import Decoder, read_plain
+
+_LOCALIZER = re.compile(r"lo[ck]ali[sz]|scout|survey|locator|(?<![a-z])loc(?![a-z])", re.IGNORECASE)
+_BOLUS_TRACKING = re.compile(r"monitoring|track|locator|smart ?prep|sure ?start", re.IGNORECASE)
 
 
 class Slice(NamedTuple):
@@ -32,8 +37,17 @@ class Series:
 
     @property
     def is_scout(self) -> bool:
-        """Whether all images are marked as made for planning the scan."""
-        return all(SCOUT_TYPES.intersection(header.info.image_type) for header in self.headers)
+        """Whether all images were made for planning the scan."""
+        if all(SCOUT_TYPES.intersection(header.info.image_type) for header in self.headers):
+            return True
+        # MR localizers and bolus tracking have no such mark. A name alone could also be that of a real scan.
+        frames = (frame for header in self.headers for frame in header.frames if frame.has_position)
+        if self.info.modality == "MR" and _LOCALIZER.search(self.info.description):
+            orientations = [frame.orientation for frame in frames]
+            return any(math.dist(each, orientations[0]) > 0.5 for each in orientations)
+        if self.info.modality == "CT" and _BOLUS_TRACKING.search(self.info.description):
+            return len({frame.position for frame in frames}) == 1
+        return False
 
     @property
     def is_scan(self) -> bool:

@@ -90,6 +90,8 @@ class Catalogue:
             self._database.execute("INSERT INTO batches VALUES (?)", [_pack(files)])
             report.files += len(files)
             count += 1
+        for places in report.problems.places.values():  # files, folders and archives that could not be opened
+            self._damaged_folders.update(PurePath(place).parent for place in places)
         suspects = []
         for files, batch in workers.map(_read_batch, map(_unpack, self._column("SELECT sources FROM batches"))):
             if batch is None:
@@ -100,7 +102,10 @@ class Catalogue:
         for files, batch in workers.map(_read_batch, suspects):
             self._add(batch or _Batch(damaged=[(str(files[0]), CRASHED)]), report)
         for drawing in map(_unpack, self._column("SELECT drawing FROM found")):
-            self._database.execute("INSERT INTO drawings VALUES (?, ?)", [self._study_of(drawing), drawing.digest])
+            study = self._study_of(drawing)
+            self._database.execute("INSERT INTO drawings VALUES (?, ?)", [study, drawing.digest])
+            if drawing.damage and not any(self._column("SELECT 1 FROM images WHERE study = ?", study)):
+                self._damaged_folders.add(PurePath(drawing.place).parent)
 
     def __len__(self) -> int:
         return sum(1 for _ in self._studies())

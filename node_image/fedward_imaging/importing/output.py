@@ -60,7 +60,7 @@ class Output:
         info = series[0].info
         uids = " ".join(each.info.series_uid for each in series)
         place = str(series[0].headers[0].source)
-        images = [sorted(each.sop_uids) for each in series]
+        images = [sorted(header.sop_uid for header in each.headers) for each in series]
         selections = [rule.select for rule in rules.channels.values()]
         drawn = [(label, layer.drawing.digest, names) for label, own in parts.items() for layer, names in own]
         painting = [drawn, rules.optional, rules.overlap, rules.repeated] if parts else []

@@ -50,6 +50,11 @@ def _usable_parts(case: Case, rules: Rules, report: Report) -> Parts:
     except DicomError as error:
         report.problems.add(series_place(case.first.series), f"{UNLABELLED}: {error}")
         return {}
+    absent = [label for label in rules.labels or () if label not in parts]
+    if parts and absent and unmapped:
+        place = f"{series_place(case.first.series)}: {', '.join(unmapped)}"
+        remedy = "list the case's other structures under labels or omit"
+        report.notes.add(place, f"{', '.join(absent)} counts as absent, but may have another name; {remedy}")
     return parts
 
 

@@ -42,7 +42,7 @@ def import_dicom(
         with open_state(state_root, out) as state:
             output = Output(out, state, _complete(rules, catalogue, state, report))
             output.forget_deleted()
-            outdated = _outdated(output, catalogue)
+            outdated = _outdated(output, catalogue, report)
             output.begin()
             cases = reviewed_cases(catalogue, output.rules, report, progress)
             for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
@@ -112,7 +112,7 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: R
     return with_labels(rules, catalogue, neutral_name) if rules.labels is None else rules
 
 
-def _outdated(output: Output, catalogue: Catalogue) -> set[str]:
+def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
     """Return the cases of other rules that this source can replace.
 
     Raises:
@@ -120,20 +120,24 @@ def _outdated(output: Output, catalogue: Catalogue) -> set[str]:
     """
     if all(record.rules == output.rules_digest for record in output.state.records()):
         return set()
-    present = set()
+    intact: dict[str, int] = {}
     drawn = set()
     for study in catalogue:
         keys = {series.key for series in study.series}
-        present |= keys
+        intact |= {series.key: sum(not header.damage for header in series.headers) for series in study.series}
+        intact |= {drawing.header.sop_uid: 1 for drawing in study.drawings if not drawing.damage}
         drawn |= keys if study.drawings else set()
     outdated = set()
     stranded = 0
     for record in output.state.records():
         first_series = next(iter(record.inputs))
-        if first_series in (drawn if record.labels else present):
-            outdated.add(record.name)
-        else:
+        is_complete = all(intact.get(key, 0) >= files for key, files in record.inputs.items())
+        if first_series not in (drawn if record.labels else intact):
             stranded += not output.fits(record)
+        elif is_complete or not output.fits(record):
+            outdated.add(record.name)
+        elif record.rules != output.rules_digest:
+            report.notes.add(record.name, "the source lacks files of a case, so the new rules cannot remove it")
     if stranded:
         raise CannotImportError(
             f"the rules change the channels or labels, but {stranded} cases of {output.folder} are not in this "
@@ -189,5 +193,8 @@ def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None
         record = replace(record, labels=[], fingerprint="")
     for note in outcome.notes:
         report.notes.add(place, note)
-    report.changes["updated" if output.state.get(record.name) else "added"] += 1
+    earlier = output.state.get(record.name)
+    if earlier and earlier.labels and earlier.rules == record.rules and earlier.inputs.keys() - record.inputs.keys():
+        report.notes.add(place, "the labels replace those of an earlier drawing; to keep both, export them together")
+    report.changes["updated" if earlier else "added"] += 1
     output.publish(record)

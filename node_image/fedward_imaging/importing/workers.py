@@ -23,9 +23,9 @@ Result = TypeVar("Result")
 CRASHED = "the process that read it crashed or ran out of memory; try fewer --workers, or export it uncompressed"
 
 
-def warm_up() -> None:
-    """Load the workers' libraries in the background, while the caller loads its own."""
-    forkserver.set_forkserver_preload(["fedward_imaging.importing.conversion"])
+def warm_up(*modules: str) -> None:
+    """Load the workers' libraries and `modules` in the background, while the caller loads its own."""
+    forkserver.set_forkserver_preload(["fedward_imaging.importing.conversion", *modules])
     with suppress(OSError):  # reported when a worker is needed
         forkserver.ensure_running()
 
@@ -74,8 +74,8 @@ class Workers:
         try:
             warm_up()
             executor = ProcessPoolExecutor(1, multiprocessing.get_context("forkserver"), initializer=_prepare)
-            executor.submit(os.getpid)  # the first task starts the process
-        except (OSError, EOFError) as error:
+            executor.submit(os.getpid).result()  # the first task starts the process
+        except (OSError, EOFError, BrokenProcessPool) as error:
             remedy = f"check that this user may run {sys.executable}, and the limit on processes"
             raise CannotImportError(f"no worker process can be started ({error}); {remedy}") from error
         self._executors.append(executor)

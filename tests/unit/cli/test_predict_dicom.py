@@ -66,7 +66,7 @@ def test_importing_the_seg_of_a_tilted_series_gives_the_same_voxels():
     assert predict(untrained(), "export/ct", "--out=export/out") == 0
     Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}")
     fedward = Path(sys.executable).with_name("fedward")
-    subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml"], check=True)
+    subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml", "--state=state"], check=True)
     (imported,) = Path("data/labelsTr").iterdir()
     expected = voxels("export/out/ct_series1.nii.gz")
     assert expected.any()

@@ -212,3 +212,37 @@ def test_a_real_export_equals_its_published_conversion(run, out, sample):
         expected = nibabel.as_closest_canonical(nibabel.load(folder / f"{name}.nii.gz"))
         assert np.allclose(found, expected.get_fdata(), atol=1e-2)
         assert np.allclose(scan.affine, expected.affine, atol=1e-2)
+
+
+@pytest.mark.parametrize("kind", ["archive", "own study"])
+def test_an_optional_label_in_an_unread_file_does_not_become_background(run, source, out, kind):
+    series = write_study(source, 1, {"Liver": LIVER})
+    write_study(source, 2, {"Liver": LIVER})
+    path = source / "1/lesion"
+    drawing = write_rtstruct(path, series, {"Lesion": INSIDE})
+    drawing.StudyInstanceUID = "1.2.3"
+    save(drawing)
+    if kind == "archive":
+        path.unlink()
+        path.with_suffix(".zip").write_bytes(b"PK\3\4")
+    else:
+        os.truncate(path, path.stat().st_size - 100)
+    assert "tumour may be in a file that cannot be used" in run(rules=RULES + "optional: tumour", code=1)
+    assert list(scans(out)) == [2]
+
+
+def test_an_unlisted_name_beside_an_absent_optional_label_gets_a_note(run, source):
+    write_study(source, 1, {"Liver": LIVER, "Metastase": INSIDE})
+    assert "tumour counts as absent" in run(rules=RULES + "optional: tumour")
+    assert "counts as absent" not in run(rules=RULES + "optional: tumour\nomit: Metastase")
+
+
+@pytest.mark.parametrize("name", ["localizer_bh", "3-Plane Loc", "SURVEY", "Monitoring 10.0 B30s", "Smart Prep Series"])
+def test_unmarked_scouts_and_bolus_tracking_are_no_problem(run, source, out, name):
+    planes = ([1, 0, 0, 0, 1, 0], [1, 0, 0, 0, 0, -1], [0, 1, 0, 0, 0, -1])
+    is_ct = name.startswith(("Monitoring", "Smart"))
+    geometry = {"ImagePositionPatient": [0, 0, 0]} if is_ct else {"ImageOrientationPatient": lambda i: planes[i % 3]}
+    shared = {"modality": "CT" if is_ct else "MR", "SeriesDescription": name}
+    write_study(source, 1, {"Liver": LIVER}, **shared)
+    write_study(source, 2, **shared, **geometry)
+    assert "1 labelled and 0 unlabelled" in run()

@@ -127,3 +127,46 @@ def test_unsafe_folders_are_refused(run, source, tmp_path, target, state, messag
     source.mkdir()
     (tmp_path / "used/imagesTr").mkdir(parents=True)
     assert message in run("--state", tmp_path / state, out=tmp_path / target, code=2)
+
+
+def test_a_shorter_export_does_not_replace_a_case_when_the_rules_gain_a_name(run, source, out):
+    series = write_study(source, 1, {"Liver": LIVER})
+    run(rules="labels: {liver: Liver}")
+    Path(series[-1].filename).unlink()
+    assert "only a part" in run(rules="labels: {liver: [Liver, Leber]}")
+    assert_labels(out, {1: {"liver": LIVER}})
+
+
+@pytest.mark.parametrize("damaged", ["*-*.dcm", "drawing"])
+def test_a_damaged_export_does_not_remove_a_case_when_the_rules_gain_a_name(run, source, out, damaged):
+    write_study(source, 1, {"Liver": LIVER})
+    run(rules="labels: {liver: Liver}")
+    path = max((source / "1").glob(damaged))
+    os.truncate(path, path.stat().st_size - 50)
+    run(rules="labels: {liver: [Liver, Leber]}", code=1)
+    assert_labels(out, {1: {"liver": LIVER}})
+
+
+def test_late_slices_complete_a_series_whose_files_share_a_uid(run, source, out, tmp_path):
+    last = Path(write_study(source, 1, {"Liver": LIVER}, SOPInstanceUID="1.2.3")[-1].filename)
+    late = last.rename(tmp_path / "late")
+    run()
+    late.rename(last)
+    run()
+    assert_labels(out, {1: {"liver": LIVER}})
+
+
+def test_labels_that_another_drawing_replaces_get_a_note(run, source):
+    series = write_study(source, 1, {"Lesion": INSIDE})
+    run()
+    write_rtstruct(source / "1/drawing", series, {"Lesion": BESIDE})
+    assert "replace those of an earlier drawing" in run()
+
+
+def test_workers_that_die_at_their_start_are_not_blamed_on_the_files(source, tmp_path):
+    write_study(source, 1)
+    script = tmp_path / "script.py"
+    script.write_text("assert __name__ == '__main__'\nfrom fedward_cli.main import main\nmain()")
+    result = subprocess.run([sys.executable, script, "data", "import", source, "--dry-run"], capture_output=True)
+    assert result.returncode == 2
+    assert b"no worker process can be started" in result.stderr
