@@ -60,7 +60,7 @@ def import_dicom(
 
     if out is None and not dry_run:
         raise InputError("give the data set's folder after the source, or --dry-run")
-    warm_up("fedward_cli.main")  # each worker runs the script that imports it
+    warm_up(__name__)  # each worker imports the CLI again
     from fedward_cli.data.importing import Origin, run_import
 
     origin = Origin(source, studies, token_file, ca_file, retries)
