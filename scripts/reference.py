@@ -56,7 +56,7 @@ def _fields(schema: dict[str, Any], prefix: str) -> Iterator[tuple[str, ...]]:
     for name, field in schema.get("properties", {}).items():
         notes = [field.get("description", "").rstrip(".")]
         if name in schema.get("required", ()):
-            notes.append("**Required**")
+            notes.append("Required")
         if choices := field.get("items", field).get("enum"):
             notes.append("One of " + ", ".join(f"`{each}`" for each in choices))
         if "properties" not in field and field.get("default") not in (None, "", [], {}):
@@ -96,7 +96,7 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
         name = flags if parameter.is_flag else f"{flags} {name}"
     notes = [parameter.help or ""]
     if parameter.required:
-        notes.append("**Required.**")
+        notes.append("Required.")
     elif parameter.default and not callable(parameter.default):
         notes.append(f"Default: `{parameter.default}`.")
     return f"`{name}`", " ".join(notes)
