@@ -64,7 +64,7 @@ def end(out: Path, state: str = "Completed", attempt: int = 1) -> None:
     )
     write_record(out / "result.json", result)
     (out / "model.safetensors").write_bytes(b"weights")
-    (out / "report.html").write_text("<p>report")
+    (out / "report.html").write_text('<p>report<img src="data:image/png;base64,U0NBTg==" alt="scan">')
 
 
 class Logged:
@@ -86,6 +86,9 @@ class Logged:
 
     def files(self) -> set[str]:
         return {file.path for file in self._client.list_artifacts(self.run.info.run_id)}
+
+    def report(self) -> str:
+        return Path(self._client.download_artifacts(self.run.info.run_id, "report.html")).read_text()
 
     def check(self, rounds: int) -> None:
         """Assert that every metric has each step exactly once."""
@@ -133,6 +136,7 @@ def test_a_run_has_parameters_metrics_times_files_and_status(out: Path, proxy: F
     )
     assert (found.tags["fedward.best_round"], found.tags["fedward.job"]) == ("2", "research/toy")
     assert found.files() == {"plan.json", "model.safetensors", "report.html"}
+    assert found.report() == "<p>report<span>(picture not uploaded)</span>"
 
 
 @pytest.mark.parametrize("state", ["Failed", "Stopped"])

@@ -153,9 +153,16 @@ class RunLogger:
                 f"keeps artifacts at a path of its own machine ({run.info.artifact_uri}): start it with "
                 "--serve-artifacts, and log to an experiment that is made after that"
             )
-        for path in (self._folder.plan, self._folder.out / REPORT, self._folder.model):
+        for path in (self._folder.plan, self._folder.model):
             if path.exists():
                 self._client.log_artifact(run_id, str(path))
+        if (report := self._folder.out / REPORT).exists():
+            self._client.log_text(run_id, _without_scans(report.read_text(encoding="utf-8")), REPORT)
+
+
+def _without_scans(report: str) -> str:
+    """Remove the slices of patients from a report of any release; its charts are no `img` elements."""
+    return re.sub(r"<img\b[^>]*>", "<span>(picture not uploaded)</span>", report)
 
 
 def _tags(result: Result) -> dict[str, str]:
