@@ -214,7 +214,7 @@ def fill(ballast):
             file.write(bytes(1 << 12))
 
 
-def test_a_job_completes_after_an_upgrade_of_all_charts(running):
+def test_a_job_completes_after_helm_has_changed_an_annotation_in_all_charts(running):
     federation, name = running
     federation.upgrade_hub("--set", "commonAnnotations.turn=two")
     for site in federation.sites:

@@ -71,5 +71,5 @@ def disk_shortage(folder: Path, model_nbytes: int) -> str | None:
         return None
     return (
         f"the disk of {folder} is full: {free / 1e6:,.1f} MB are free, and each update needs up to "
-        f"{needed / 1e6:,.1f} MB; press Ctrl-C, free some space, and run the same command again"
+        f"{needed / 1e6:,.1f} MB; free some space, and if the run has ended, run the same command again"
     )

@@ -202,8 +202,9 @@ def _charge_reported(
     delta: float,
     budget: PatientBudget | None,
 ) -> float:
+    # A round that is trained again gets the next version: the number of updates already recorded for it.
     insertion = connection.execute(
-        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*), ?5, ?6 FROM reported "
+        "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*) AS version, ?5, ?6 FROM reported "
         "WHERE (dataset, job, round) = (?1, ?2, ?3)",
         (dataset, *update, epsilon, delta),
     )

@@ -52,7 +52,7 @@ def test_repeated_findings_change_nothing(findings, now, later):
 
 
 @given(FINDINGS)
-def test_every_condition_is_valid_for_the_api_server(findings):
+def test_every_condition_fits_the_model_of_the_status(findings):
     for each in join([], findings, 1, NOON):
         Condition.model_validate(each)
 

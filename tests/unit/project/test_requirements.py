@@ -15,8 +15,11 @@ ROOT = Path(__file__).parents[3]
 FOLDER = ROOT / "scripts" / "requirements"
 LOCKS = sorted(FOLDER.glob("*.txt"))
 EXTRAS = ("operator", "server", "gateway", "tracker", "node", "phantom", "cli", "dev")
-NOT_IN_TRAINERS = {"batchgenerators", "mlflow", "mlflow-skinny", "mlflow-tracing", "requests"}
-"""They need a network, which trainers do not have, or come with nnU-Net, which takes an image of its own."""
+NOT_IN_TRAINERS = {"batchgenerators", "mlflow", "mlflow-skinny", "mlflow-tracing", "pydicom", "requests"}
+"""They need a network, which trainers do not have, or come with nnU-Net, which takes an image of its own.
+
+DICOM is converted by `fedward data import` before a trainer reads it.
+"""
 
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
