@@ -32,6 +32,7 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     if reusable:
         yield reusable[0]
         return
+    is_first = not RUNS.exists()
     path = _claim(name, max(existing, default=0) + 1)
     if newest_first:
         last = shlex.quote(str(newest_first[0]))
@@ -42,6 +43,8 @@ def run_folder(job: JobFile, out: Path | None, say: Callable[[str], None]) -> It
     finally:
         with suppress(OSError):  # it is empty only if the job was refused
             path.rmdir()
+            if is_first:
+                RUNS.rmdir()
 
 
 def _numbered(name: str) -> dict[int, Path]:
