@@ -64,7 +64,7 @@ class Federation:
         site: this site's name.
         data: the folder of this site's data set, read-only.
         training_cases: shown at the hub, which then refuses a larger number of samples; 0 if unknown. The hub receives
-            this and the next two when the iteration begins, which also says that the site is ready.
+            this and the next two when the iteration begins, which also marks the site as ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
         test_cases: cases kept out of training and validation. `split` sets it; a job with `data.testFraction` needs it.
@@ -85,7 +85,7 @@ class Federation:
         self._metric_names: dict[str, str] = {}  # the program's, by the name under which they are sent
 
     def split(self, cases: Iterable[T], patients: Iterable[Any]) -> Split[T]:
-        """Divide cases by patient, as `data.validationFraction` and `data.testFraction` say, and set their numbers.
+        """Divide cases by patient, following `data.validationFraction` and `data.testFraction`, and set their numbers.
 
         At an external site all cases are test cases.
 

@@ -89,7 +89,7 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
 
 
 def label_parts(case: Case, rules: Rules) -> Parts:
-    """Return the structures that make up each label; nothing for a case that nobody has labelled.
+    """Return the structures that make up each label; nothing for an unlabelled case.
 
     Raises:
         DicomError: the labels are incomplete or ambiguous.

@@ -64,7 +64,7 @@ class State:
         self._database = database
 
     def pseudonym(self, *identifiers: str) -> str:
-        """Return 64 hexadecimal digits, which nobody can compute or check without the key."""
+        """Return 64 hexadecimal digits, which cannot be computed or checked without the key."""
         return _pseudonym(self._key, *identifiers)
 
     def get(self, name: str) -> Record | None:
