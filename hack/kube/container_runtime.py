@@ -17,6 +17,7 @@ from hack.kube.component import Component
 from hack.kube.network import Namespace
 
 PAUSE = "localhost/pause:1"
+_REPLACED = "localhost/replaced:1"
 _PLUGINS = ("/usr/lib/cni", "/opt/cni/bin")
 _CONFIG = """\
 version = 2
@@ -92,7 +93,12 @@ class ContainerRuntime:
         for archive, (name, digest) in wanted.items():
             if there.get(name) == digest:
                 continue
+            # An import moves the name before it unpacks, and does not protect the layers that it reuses. Unless the old
+            # image has a second name, the garbage collector may remove them in the middle of the import.
+            if name in there:
+                self._ctr("images", "tag", "--force", name, _REPLACED)
             done = self._ctr("images", "import", str(archive))
+            self._ctr("images", "delete", "--sync", _REPLACED)
             if done.returncode:
                 raise RuntimeError(f"{archive}: {done.stderr.strip()}")
 

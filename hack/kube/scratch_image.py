@@ -22,18 +22,24 @@ def write(archive: Path, name: str, binary: Path, arguments: Sequence[str] = ())
         binary: what it runs; static, as there is nothing else.
         arguments: of the binary.
     """
-    layer = _tar({binary.name: (binary.read_bytes(), 0o755)})
+    return write_layers(archive, name, {binary.name: binary.read_bytes()}, [f"/{binary.name}", *arguments])
+
+
+def write_layers(archive: Path, name: str, files: Mapping[str, bytes], entrypoint: Sequence[str] = ()) -> Path:
+    """Write the archive of an image that has a layer for each file, and return its path."""
+    layers = {f"{file}.tar": _tar({file: (content, 0o755)}) for file, content in files.items()}
+    digests = [f"sha256:{hashlib.sha256(layer).hexdigest()}" for layer in layers.values()]
     config = {
         "architecture": _ARCHITECTURES[platform.machine()],
         "os": "linux",
-        "config": {"Entrypoint": [f"/{binary.name}", *arguments]},
-        "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]},
+        "config": {"Entrypoint": list(entrypoint)},
+        "rootfs": {"type": "layers", "diff_ids": digests},
     }
     encoded = json.dumps(config).encode()
     named = f"{hashlib.sha256(encoded).hexdigest()}.json"
-    manifest = [{"Config": named, "RepoTags": [name], "Layers": ["layer.tar"]}]
-    files = {named: encoded, "layer.tar": layer, "manifest.json": json.dumps(manifest).encode()}
-    archive.write_bytes(_tar({file: (content, 0o644) for file, content in files.items()}))
+    manifest = [{"Config": named, "RepoTags": [name], "Layers": list(layers)}]
+    members = {named: encoded, **layers, "manifest.json": json.dumps(manifest).encode()}
+    archive.write_bytes(_tar({file: (content, 0o644) for file, content in members.items()}))
     return archive
 
 

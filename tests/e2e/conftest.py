@@ -25,13 +25,18 @@ def pytest_collection_modifyitems(items):
 
 
 @pytest.fixture(scope="session")
-def bare(tmp_path_factory):
-    """Two clusters with the hospitals' data and Fedward's images, but no installation."""
-    if binaries() is None:
-        pytest.skip(MISSING)
+def real_nodes():
+    """Skip the test where containers cannot run."""
     missing = [name for name in _NEEDED if shutil.which(name) is None]
     if missing or os.geteuid() != 0:
         pytest.skip(f"real nodes need root and {', '.join(missing) or 'nothing else'}: scripts/prepare_*.sh")
+
+
+@pytest.fixture(scope="session")
+def bare(real_nodes):
+    """Two clusters with the hospitals' data and Fedward's images, but no installation."""
+    if binaries() is None:
+        pytest.skip(MISSING)
     # Sockets of pods have paths of a hundred characters at most, and pytest's own folders are long.
     folder = Path("/var/tmp/fedward-e2e")
     for left in (folder, Path("/run/fedward")):  # by a killed run
