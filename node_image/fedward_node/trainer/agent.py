@@ -7,7 +7,6 @@ import importlib.metadata
 import itertools
 import logging
 import time
-from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -30,10 +29,13 @@ from fedward_node.trainer.session import (
     decide,
     explain,
 )
+from fedward_node.trainer.state import State
+from fedward_node.trainer.throughput import WINDOW_S as WINDOW_S
+from fedward_node.trainer.throughput import Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.encodings.updates import Difference, write_update
-from fedward_protocol.files import FileDigest, refusing_when_full, replacing, write_file
+from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
@@ -43,8 +45,6 @@ from fedward_protocol.summaries import Summaries
 from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 
-WINDOW_S = 60.0
-"""The throughput is an average over this time."""
 REPORT_FAILURE_S = 60.0
 """How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
 _SLOWER_FOR_TASKS = 30
@@ -373,99 +373,6 @@ async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
     for task in running:
         task.cancel()
     await asyncio.gather(*running, return_exceptions=True)
-
-
-@dataclass(frozen=True, slots=True)
-class _Step:
-    ended: float
-    cases: int
-    data_wait: float | None
-    amp_scale: float | None
-
-
-class Throughput:
-    """Counts training cases, and their rate and the wait for them over the last minute."""
-
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
-        self._clock = clock
-        self._total = 0
-        self._recent: deque[_Step] = deque()
-
-    def add(self, cases: int, data_wait: float | None = None, amp_scale: float | None = None) -> None:
-        """Count cases that were just processed."""
-        self._total += cases
-        self._recent.append(_Step(self._clock(), cases, data_wait, amp_scale))
-
-    def read(self, stage: str) -> pb.Throughput:
-        """Return the count, and the rate while the program trains."""
-        now = self._clock()
-        while self._recent and (stage != "train" or now - self._recent[0].ended > WINDOW_S):
-            self._recent.popleft()
-        throughput = pb.Throughput(cases=self._total)
-        if not self._recent:
-            return throughput
-        first, *later = self._recent
-        last = self._recent[-1]
-        if later and now > first.ended:
-            throughput.cases_per_second = sum(step.cases for step in later) / (now - first.ended)
-        waits = [step.data_wait for step in later if step.data_wait is not None]
-        if waits and last.ended > first.ended:
-            throughput.data_wait_ratio = min(sum(waits) / (last.ended - first.ended), 1.0)
-        if last.amp_scale is not None:
-            throughput.amp_scale = last.amp_scale
-        return throughput
-
-
-class State:
-    """The models, evaluations and updates of one plan, in a folder that survives a restart."""
-
-    def __init__(self, root: Path, plan: Plan) -> None:
-        self._folder = root / plan.digest().hex()[:16]
-        for name in ("models", "evaluations", "updates"):
-            (self._folder / name).mkdir(parents=True, exist_ok=True)
-        self.trained_path = self._folder / "trained.safetensors"
-
-    def model_path(self, digest: bytes) -> Path:
-        """Return the file of a model, which exists once it is complete."""
-        return self._folder / "models" / f"{digest.hex()}.safetensors"
-
-    def update_path(self, round_number: int) -> Path:
-        """Return the file of a round's update."""
-        return self._folder / "updates" / f"{round_number}.safetensors"
-
-    def evaluation(self, model_digest: bytes) -> pb.Evaluation | None:
-        """Return a model's evaluation, if there is one."""
-        record = self._folder / "evaluations" / f"{model_digest.hex()}.pb"
-        return pb.Evaluation.FromString(record.read_bytes()) if record.exists() else None
-
-    def store_evaluation(self, evaluation: pb.Evaluation) -> None:
-        """Store an evaluation by its model's digest."""
-        record = self._folder / "evaluations" / f"{evaluation.model_digest.hex()}.pb"
-        write_file(record, evaluation.SerializeToString())
-
-    def update(self, round_number: int, model_digest: bytes) -> pb.UpdateHeader | None:
-        """Return the header of a round's complete update to this model, if there is one."""
-        record = self.update_path(round_number).with_suffix(".pb")
-        header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None
-        return header if header is not None and header.model_digest == model_digest else None
-
-    def store_update(self, header: pb.UpdateHeader) -> None:
-        """Store the header of an update whose file is complete: the round is not trained again."""
-        write_file(self.update_path(header.round).with_suffix(".pb"), header.SerializeToString())
-        self.trained_path.unlink(missing_ok=True)
-
-    def forget_update(self, round_number: int) -> None:
-        """Delete an update's header, before its file is rewritten."""
-        self.update_path(round_number).with_suffix(".pb").unlink(missing_ok=True)
-
-    def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
-        """Delete updates of earlier rounds, and all other models if one is named."""
-        for path in (self._folder / "models").iterdir():
-            if not path.name.startswith(model_digest.hex()):
-                path.unlink()
-        for path in (self._folder / "updates").iterdir():
-            if int(path.name.partition(".")[0]) < round_number:
-                path.unlink()
 
 
 def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding, *, packs: bool = False) -> FileDigest:

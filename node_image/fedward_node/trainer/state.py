@@ -1,0 +1,61 @@
+"""The files from which a trainer resumes after a restart."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+class State:
+    """The models, evaluations and updates of one plan, in a folder that survives a restart."""
+
+    def __init__(self, root: Path, plan: Plan) -> None:
+        self._folder = root / plan.digest().hex()[:16]
+        for name in ("models", "evaluations", "updates"):
+            (self._folder / name).mkdir(parents=True, exist_ok=True)
+        self.trained_path = self._folder / "trained.safetensors"
+
+    def model_path(self, digest: bytes) -> Path:
+        """Return the file of a model, which exists once it is complete."""
+        return self._folder / "models" / f"{digest.hex()}.safetensors"
+
+    def update_path(self, round_number: int) -> Path:
+        """Return the file of a round's update."""
+        return self._folder / "updates" / f"{round_number}.safetensors"
+
+    def evaluation(self, model_digest: bytes) -> pb.Evaluation | None:
+        """Return a model's evaluation, if there is one."""
+        record = self._folder / "evaluations" / f"{model_digest.hex()}.pb"
+        return pb.Evaluation.FromString(record.read_bytes()) if record.exists() else None
+
+    def store_evaluation(self, evaluation: pb.Evaluation) -> None:
+        """Store an evaluation by its model's digest."""
+        record = self._folder / "evaluations" / f"{evaluation.model_digest.hex()}.pb"
+        write_file(record, evaluation.SerializeToString())
+
+    def update(self, round_number: int, model_digest: bytes) -> pb.UpdateHeader | None:
+        """Return the header of a round's complete update to this model, if there is one."""
+        record = self.update_path(round_number).with_suffix(".pb")
+        header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None
+        return header if header is not None and header.model_digest == model_digest else None
+
+    def store_update(self, header: pb.UpdateHeader) -> None:
+        """Store the header of an update whose file is complete: the round is not trained again."""
+        write_file(self.update_path(header.round).with_suffix(".pb"), header.SerializeToString())
+        self.trained_path.unlink(missing_ok=True)
+
+    def forget_update(self, round_number: int) -> None:
+        """Delete an update's header, before its file is rewritten."""
+        self.update_path(round_number).with_suffix(".pb").unlink(missing_ok=True)
+
+    def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
+        """Delete updates of earlier rounds, and all other models if one is named."""
+        for path in (self._folder / "models").iterdir():
+            if not path.name.startswith(model_digest.hex()):
+                path.unlink()
+        for path in (self._folder / "updates").iterdir():
+            if int(path.name.partition(".")[0]) < round_number:
+                path.unlink()

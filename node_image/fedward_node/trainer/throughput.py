@@ -1,0 +1,54 @@
+"""Measure how fast the training program works through its cases."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from fedward_protocol.wire import federation_pb2 as pb
+
+WINDOW_S = 60.0
+"""The throughput is an average over this time."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Step:
+    ended: float
+    cases: int
+    data_wait: float | None
+    amp_scale: float | None
+
+
+class Throughput:
+    """Counts training cases, and their rate and the wait for them over the last minute."""
+
+    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._total = 0
+        self._recent: deque[_Step] = deque()
+
+    def add(self, cases: int, data_wait: float | None = None, amp_scale: float | None = None) -> None:
+        """Count cases that were just processed."""
+        self._total += cases
+        self._recent.append(_Step(self._clock(), cases, data_wait, amp_scale))
+
+    def read(self, stage: str) -> pb.Throughput:
+        """Return the count, and the rate while the program trains."""
+        now = self._clock()
+        while self._recent and (stage != "train" or now - self._recent[0].ended > WINDOW_S):
+            self._recent.popleft()
+        throughput = pb.Throughput(cases=self._total)
+        if not self._recent:
+            return throughput
+        first, *later = self._recent
+        last = self._recent[-1]
+        if later and now > first.ended:
+            throughput.cases_per_second = sum(step.cases for step in later) / (now - first.ended)
+        waits = [step.data_wait for step in later if step.data_wait is not None]
+        if waits and last.ended > first.ended:
+            throughput.data_wait_ratio = min(sum(waits) / (last.ended - first.ended), 1.0)
+        if last.amp_scale is not None:
+            throughput.amp_scale = last.amp_scale
+        return throughput
