@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
+import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
 
@@ -15,7 +17,14 @@ from fedward_protocol.wire import federation_pb2 as pb
 Fetch = Callable[[pb.ModelRef, Path], Awaitable[None]]
 """Completes a file and verifies its digest, also if it exists already."""
 
+_VALUE_BYTES = 4
+
 _log = logging.getLogger(__name__)
+
+
+def part_of(path: Path) -> Path:
+    """Return the file that holds the beginning of a download until it is complete."""
+    return path.with_suffix(".part")
 
 
 async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fetch) -> None:
@@ -35,11 +44,14 @@ async def download(model: pb.ModelRef, path: Path, encoding: Encoding, fetch: Fe
 
 
 def _missing_patches(model: pb.ModelRef, path: Path) -> Sequence[pb.Patch]:
-    """Return the patches from the newest model that is here; none if there is no such model."""
+    """Return the patches from the newest model that is here, whole or with more bytes than they have."""
     if not path.exists():
         for first in reversed(range(len(model.patches))):
-            if path.with_stem(model.patches[first].base.hex()).exists():
-                return model.patches[first:]
+            patches = model.patches[first:]
+            base = path.with_stem(patches[0].base.hex())
+            begun = part_of(base)
+            if base.exists() or (begun.exists() and begun.stat().st_size > sum(patch.nbytes for patch in patches)):
+                return patches
     return ()
 
 
@@ -50,7 +62,9 @@ async def _patch(model: pb.ModelRef, patches: Sequence[pb.Patch], path: Path, en
 
     def apply() -> None:
         base = path.with_stem(patches[0].base.hex())
-        if apply_patches(base, files, path, encoding).digest != model.digest:
+        if not base.exists():
+            _patch_beginning(part_of(base), files, part_of(path), model.nbytes, encoding)
+        elif apply_patches(base, files, path, encoding).digest != model.digest:
             path.unlink()
             raise RefusedError(Reason.WRONG_DIGEST, "the earlier model may be damaged")
 
@@ -60,6 +74,21 @@ async def _patch(model: pb.ModelRef, patches: Sequence[pb.Patch], path: Path, en
     finally:
         # A thread cannot be cancelled, and the next download must not meet it in this folder.
         await asyncio.wait({applying})
+
+
+def _patch_beginning(before: Path, patches: Sequence[Path], after: Path, nbytes: int, encoding: Encoding) -> None:
+    """Turn an unfinished download of an earlier model into one of the wanted model, which has `nbytes`.
+
+    A patch changes each value by itself, so zeros can stand in for the missing ones. `fetch` verifies the result once
+    it is complete. A crash in between leaves only files that the next download deletes.
+    """
+    missing_values = math.ceil((nbytes - before.stat().st_size) / _VALUE_BYTES)
+    padded = before.replace(before.with_name("padded"))
+    os.truncate(padded, nbytes)
+    patched = before.with_name("patched")
+    apply_patches(padded, patches, patched, encoding)
+    os.truncate(patched, nbytes - missing_values * _VALUE_BYTES)
+    patched.replace(after)
 
 
 def _delete_all_but(folder: Path, digests: Iterable[bytes]) -> None:

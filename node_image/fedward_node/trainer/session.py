@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Self
 import grpc
 
 from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_node.trainer.downloads import part_of
 from fedward_protocol import job_token, rpc
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.files import is_full
@@ -198,7 +199,7 @@ class _PartDigest:
 
 def _reopen(path: Path) -> Path:
     """Return the file of an incomplete model. A complete one is verified again: a power cut may have damaged it."""
-    part = path.with_suffix(".part")
+    part = part_of(path)
     if path.exists():
         path.replace(part)
     return part

@@ -1,6 +1,9 @@
 """A site follows the hub's models by their patches, and always ends with the bytes that the digest names."""
 
+import asyncio
+import math
 import shutil
+from contextlib import suppress
 
 import numpy as np
 import pytest
@@ -53,6 +56,29 @@ class Pair:
         assert list(self.held.parent.iterdir()) == [self.held]
         return fetched
 
+    async def follow_slowly(self, budget):
+        """Download until `budget` bytes have travelled and the round ends; return whether the model is complete."""
+
+        async def fetch(wanted, file):
+            nonlocal budget
+            if file.exists():
+                return
+            patch = self.models.patches.find(wanted.digest)
+            whole = (patch[0] if patch else self.models.path(wanted.round)).read_bytes()
+            part = file.with_suffix(".part")
+            with part.open("ab") as growing:
+                budget -= growing.write(whole[growing.tell() :][:budget])
+            assert whole.startswith(part.read_bytes())
+            if part.stat().st_size < len(whole):
+                raise asyncio.CancelledError
+            part.replace(file)
+
+        offered = self.models.patches.offer(pb.HubMessage(train=pb.Train(model=self.latest))).train.model
+        path = self.folder / "site" / f"{offered.digest.hex()}.safetensors"
+        with suppress(asyncio.CancelledError):
+            await download(offered, path, self.encoding, fetch)
+        return path.exists() and digest_file(path).digest == offered.digest
+
 
 @pytest.fixture(params=["fp32", "bf16", "int8"])
 async def pair(request, tmp_path):
@@ -78,4 +104,24 @@ async def test_a_damaged_model_at_the_site_is_replaced(pair, end):
 async def test_a_damaged_patch_is_not_offered(pair):
     pair.train(2)
     min(pair.folder.glob("models-patches/*")).write_bytes(b"damaged")
+    assert await pair.follow() == ["model"]
+
+
+@pytest.mark.parametrize("encoding", ["fp32", "bf16", "int8"])
+@pytest.mark.parametrize("budget", [7_001, 38_002])  # the second ends within a trained value
+async def test_a_first_download_that_outlasts_its_round_continues(tmp_path, encoding, budget):
+    pair = Pair(tmp_path, encoding)
+    largest_patch = 4_500
+    assert not await pair.follow_slowly(budget)
+    for _ in range(math.ceil((pair.latest.nbytes - budget) / (budget - largest_patch))):
+        pair.train(1)
+        is_complete = await pair.follow_slowly(budget)
+    assert is_complete
+    assert len(list((tmp_path / "site").iterdir())) == 1
+
+
+async def test_a_beginning_that_is_smaller_than_its_patches_is_dropped(tmp_path):
+    pair = Pair(tmp_path, "fp32")
+    assert not await pair.follow_slowly(500)
+    pair.train(1)
     assert await pair.follow() == ["model"]
