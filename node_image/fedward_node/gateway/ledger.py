@@ -6,6 +6,8 @@ import math
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost
@@ -239,6 +241,32 @@ def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float 
 
 
 def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, float]:
-    query = "SELECT max(epsilon), max(delta) FROM reported WHERE dataset = ? GROUP BY job, version"
-    jobs = connection.execute(query, (dataset,)).fetchall()
-    return math.fsum(job[0] for job in jobs), math.fsum(job[1] for job in jobs)
+    query = "SELECT job, version, epsilon, delta FROM reported WHERE dataset = ? AND epsilon > 0 ORDER BY round"
+    jobs: dict[tuple[str, int], list[_Series]] = {}
+    for job, version, epsilon, delta in connection.execute(query, (dataset,)):
+        series = jobs.setdefault((job, version), [])
+        if not series or series[-1].is_restarted_by(epsilon):
+            series.append(_Series(first=epsilon))
+        series[-1].add(epsilon, delta)
+    every = list(chain.from_iterable(jobs.values()))
+    return math.fsum(each.epsilon for each in every), math.fsum(each.delta for each in every)
+
+
+@dataclass(slots=True)
+class _Series:
+    """Successive reports of one accountant, each of which includes those before."""
+
+    first: float
+    epsilon: float = 0.0
+    delta: float = 0.0
+
+    def add(self, epsilon: float, delta: float) -> None:
+        self.epsilon = max(self.epsilon, epsilon)
+        self.delta = max(self.delta, delta)
+
+    def is_restarted_by(self, epsilon: float) -> bool:
+        """Return whether a report has fallen back towards the first: the program has lost its accountant's history.
+
+        A slight fall is no restart. It occurs when noise is calibrated again for a data set that has grown.
+        """
+        return epsilon < (self.first + self.epsilon) / 2

@@ -115,6 +115,21 @@ def test_a_budget_for_patients_comes_too_late_after_a_job_without_privacy(ledger
     assert refused.value.reason is Reason.BUDGET_SPENT
 
 
+@pytest.mark.parametrize(
+    ("reports", "spent"),
+    [
+        ([1.0, 1.5, 2.0, 1.0, 1.5, 1.0], [1.0, 1.5, 2.0, 3.0, 3.5, 4.5]),
+        ([8.0, 8.0, 8.0], [8.0, 8.0, 8.0]),
+        ([1.0, 2.0, 1.99, 2.5], [1.0, 2.0, 2.0, 2.5]),
+        ([1.0, 2.0, 0.0, 2.5], [1.0, 2.0, 2.0, 2.5]),
+    ],
+    ids=["two restarts", "the final ε in each round", "recalibrated noise", "a round without a report"],
+)
+def test_an_accountant_that_starts_again_adds_to_what_it_had_reported(ledger, reports, spent):
+    rounds = enumerate(reports, 1)
+    assert [ledger.charge_reported("brats", ("job", number, "a"), each, 1e-5, None) for number, each in rounds] == spent
+
+
 def test_a_round_that_was_trained_again_with_other_noise_is_charged_again(ledger):
     reports = [(1, "a", 1.0), (2, "b", 1.5), (2, "c", 1.5), (3, "d", 2.0), (3, "e", 2.0)]
     spent = [ledger.charge_reported("brats", ("job", *update), epsilon, 1e-5, None) for *update, epsilon in reports]
