@@ -281,7 +281,10 @@ def site_state(state: JobState, connections: Connections, name: str) -> str:
     """Return the SiteStatus.state of a site."""
     if state.sites[name].reason_gone is not None:
         return "Failed"
-    if connections.of(name).away_since is not None:
+    connection = connections.of(name)
+    if connection.away_since is not None:
+        if state.is_over and connection.attaches and connection.away_since >= state.last_event_at:
+            return "Attending"  # it stayed to the end, and left when it was told to
         return "Lost" if state.sites[name].cases is not None else "Absent"
     if name in state.arrivals and not state.is_over:
         return "Submitted"

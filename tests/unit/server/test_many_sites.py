@@ -7,6 +7,7 @@ from tests.unit.server.aggregator_bench import update_arrived
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.plan import Evaluation
+from fedward_server import events
 from fedward_server.journal import Journal
 from fedward_server.messages import job_status
 from fedward_server.slots import Slots
@@ -65,3 +66,14 @@ async def test_more_transfers_run_only_while_they_wait_for_their_links(link_s, d
         counts = []
         await asyncio.gather(*(transfer() for _ in range(10)))
         assert max(counts) == at_once
+
+
+def test_a_site_that_leaves_after_the_end_is_not_lost():
+    job = SimulatedJob(("east", "north"), rounds=1).start()
+    job.connections.disconnect(job.connections.of("east").session, job.now)
+    job.submit("north")
+    job.close()
+    job.record(events.JobCompleted, missing=("east",))
+    job.connections.disconnect(job.connections.of("north").session, job.now + 0.01)
+
+    assert [site.state for site in job_status(job.state, job.connections, job.now).sites] == ["Lost", "Attending"]
