@@ -164,6 +164,11 @@ class Layout:
     def _by_name(self) -> Mapping[str, TensorSpec]:
         return {spec.name: spec for spec in self.specs}
 
+    @cached_property
+    def update_layouts(self) -> tuple[Layout, ...]:
+        """The layouts that a whole update of this model may have."""
+        return tuple(lay_out(self, each) for lay_out in (Layout.encoded, _with_named_encoding) for each in _DTYPES)
+
     def spec(self, name: str) -> TensorSpec:
         """Return the tensor of that name; KeyError when there is none."""
         return self._by_name[name]
@@ -299,7 +304,7 @@ def write_update(file: IO[bytes], source: BlockSource, model: Layout, encoding: 
 
 def largest_update_nbytes(model: Layout) -> int:
     """Return how many bytes no update of `model` exceeds."""
-    return _with_named_encoding(model, "fp32").nbytes
+    return max(layout.nbytes for layout in model.update_layouts)
 
 
 def _with_named_encoding(model: Layout, encoding: Encoding) -> Layout:
@@ -318,8 +323,7 @@ def open_update(path: Path, model: Layout) -> TensorFile:
     if path.stat().st_size > largest_update_nbytes(model):
         raise RefusedError(Reason.TOO_LARGE)
     update = TensorFile(path)
-    layouts = (lay_out(model, encoding) for lay_out in (Layout.encoded, _with_named_encoding) for encoding in _DTYPES)
-    if all(update.layout.header != layout.header for layout in layouts):
+    if all(update.layout.header != layout.header for layout in model.update_layouts):
         shapes = {(spec.name, spec.shape) for spec in update.layout.specs}
         odd = min(shapes ^ {(spec.name, spec.shape) for spec in model.specs}, default=("the header", ()))
         raise RefusedError(Reason.WRONG_SHAPE, f"at {odd[0][:80]!r}")

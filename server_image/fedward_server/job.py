@@ -5,15 +5,15 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.secure_aggregation import exponents
 from fedward_protocol.tensors import Layout, TensorFile
 from fedward_server import events
-from fedward_server.aggregation import aggregate_round, check_enough
+from fedward_server.aggregation import Aggregated, aggregate_round, check_enough
 from fedward_server.connections import ChangeNotifier, Clock, Connections, wait_for_change
 from fedward_server.decide import Aggregate, Record, Wait, decide
 from fedward_server.journal import Journal
@@ -128,7 +128,7 @@ class Job:
     async def run(self, initial: Path) -> None:
         """Move the job on until it is over; `initial` is where the initial model appears."""
         with self.changes.subscribe() as changed:
-            await self._delete_unneeded()
+            await asyncio.to_thread(self._delete_unneeded, self.state)
             while not self.state.is_over:
                 changed.clear()
                 try:
@@ -174,27 +174,30 @@ class Job:
         started, arrivals = self.clock.now(), [self.state.arrivals[site] for site in sorted(closed.counted)]
         updates = [(each, self.uploads.path(each.attempt, each.round, each.site, each.digest)) for each in arrivals]
         # A thread, because a large model takes seconds and heartbeats must be answered.
-        made = await asyncio.to_thread(aggregate_round, self.state, closed.round, updates, self.models)
-        file = await asyncio.to_thread(self._add_patch, closed.round, made.model)
-        model = events.Model(round=closed.round, digest=file.digest, nbytes=file.nbytes)
+        made = await asyncio.to_thread(self._make_model, self.state, closed.round, updates)
+        model = events.Model(round=closed.round, digest=made.model.digest, nbytes=made.model.nbytes)
         seconds = self.clock.now() - started
         await self.record(lambda _, now: events.ModelMade(at=now, model=model, seconds=seconds, shares=made.shares))
-        await self._delete_unneeded()
+        await asyncio.to_thread(self._delete_unneeded, self.state)
 
-    def _add_patch(self, round_number: int, made: FileDigest) -> FileDigest:
-        base = self.state.latest
-        if base is None:
+    def _make_model(
+        self, state: JobState, round_number: int, updates: Sequence[tuple[events.UpdateArrived, Path]]
+    ) -> Aggregated:
+        """Write a round's model, and the patch that leads to it."""
+        made = aggregate_round(state, round_number, updates, self.models)
+        if state.latest is None:
             return made
-        before = self.models.path(base.round)
+        before = self.models.path(state.latest.round)
         after = self.models.path(round_number)
-        return self.models.patches.add(round_number, before, base.digest, after, made, self.plan.transport.encoding)
+        encoding = self.plan.transport.encoding
+        patched = self.models.patches.add(round_number, before, state.latest.digest, after, made.model, encoding)
+        return replace(made, model=patched)
 
-    async def _delete_unneeded(self) -> None:
-        state = self.state
+    def _delete_unneeded(self, state: JobState) -> None:
         if state.latest is not None:
-            await asyncio.to_thread(self.models.keep, state.kept_models, state.latest.round)
-            await asyncio.to_thread(self.models.patches.keep, model_ref(state.latest))
-            await asyncio.to_thread(self.uploads.keep, state.kept_rounds)
+            self.models.keep(state.kept_models, state.latest.round)
+            self.models.patches.keep(model_ref(state.latest))
+            self.uploads.keep(state.kept_rounds)
 
     async def _pause_or_fail(self, error: RefusedError) -> float:
         if error.reason is Reason.STORAGE_FULL:
