@@ -2,17 +2,26 @@
 
 from __future__ import annotations
 
+import statistics
 from collections.abc import Iterator
 
 from bench import Row
-from bench.federation import MB, federate
+from bench.federation import MB, Measured, federate
+from bench.pairs import paired
 
 
 def rows(sites: str = "100", megabytes: str = "1") -> Iterator[Row]:
     count = int(sites)
     nbytes = int(megabytes) * MB
-    few = federate(count // 10, nbytes, rounds=30, one_process=True)
-    many = federate(count, nbytes, rounds=8, one_process=True)
-    yield Row(f"round, {count} sites x {megabytes} MB", many.seconds, "s")
-    yield Row(f"the same, to {count // 10} sites", many.seconds / few.seconds, "x", 11)
-    yield Row("aggregator memory", many.memory / MB, "MB", 256)
+    runs: list[Measured] = []
+
+    def many() -> float:
+        runs.append(federate(count, nbytes, rounds=6, one_process=True))
+        return runs[-1].seconds
+
+    def few() -> float:
+        return federate(count // 10, nbytes, rounds=30, one_process=True).seconds
+
+    yield from paired(f"round, {count} sites x {megabytes} MB, to {count // 10} sites", many, few, target=11)
+    yield Row(f"round of {count} sites", statistics.median(run.seconds for run in runs), "s")
+    yield Row("aggregator memory", max(run.memory for run in runs) / MB, "MB", 256)

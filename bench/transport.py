@@ -18,6 +18,7 @@ import grpc
 
 from bench import Row
 from bench.federation import MB, PROCESSES, federate
+from bench.pairs import paired
 from fedward_protocol import rpc
 from fedward_protocol.pki import Authority, Credentials, Identity
 
@@ -25,8 +26,12 @@ SERVER_NAME = "server.bench"
 
 
 def rows() -> Iterator[Row]:
-    small = federate(2, MB, rounds=12).seconds / bare_stream(2, MB)
-    yield Row("round, 2 sites x 1 MB, to a bare gRPC stream", small, "x", 1.5)
+    yield from paired(
+        "round, 2 sites x 1 MB, to a bare gRPC stream",
+        lambda: federate(2, MB, rounds=40).seconds,
+        lambda: bare_stream(2, MB, repeats=40),
+        target=1.5,
+    )
     bare = bare_stream(8, 100 * MB)
     yield Row("round, 8 sites x 100 MB, direct", federate(8, 100 * MB).seconds / bare, "x", 2)
     plain = federate(8, 100 * MB, gateways=True).seconds
