@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from hack.federation.installation import HUB_PORT, RESEARCH, ended, example, pods, scrape
+from hack.federation.installation import HUB_PORT, RESEARCH, ROOT, ended, pods, scrape
 
 pytestmark = pytest.mark.e2e
 
@@ -18,10 +18,13 @@ REFUSED = {"TimeoutError", "gaierror"}
 @pytest.fixture(scope="module")
 def attempted(federation):
     """Run the attacks in a job's trainer, and return the result of each."""
-    # One round that is long enough for all of it.
-    training = example()["spec"]["training"] | {"localEpochs": 100}
-    federation.apply(JOB, ["north"], rounds={"count": 1, "quorum": 1, "minSites": 1}, training=training)
-    federation.wait_for_round(JOB, 1)
+    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
+    federation.hub.kubectl("create", "configmap", JOB, "-n", RESEARCH, *files)
+    pause = federation.folder / "data/north/pause"
+    pause.touch()
+    program = {"script": {"configMap": JOB, "entry": "pausing_program.py"}}
+    federation.apply(JOB, ["north"], model=program, rounds={"count": 2, "quorum": 1, "minSites": 1})
+    federation.wait_for_round(JOB, 2)
     hospital = federation.hospital
     (trainer,) = pods(hospital, "north", "trainer")
     (operator,) = pods(hospital, "north", "site-operator")
@@ -37,6 +40,7 @@ def attempted(federation):
     command = ["exec", "-i", "-n", "north", trainer["metadata"]["name"], "--", "python3.11", "-"]
     script = (Path(__file__).parent / "malicious_trainer.py").read_text()
     found = json.loads(hospital.command("kubectl", *command, "north", *places.values(), given=script))
+    pause.unlink()
     yield federation, trainer, {place: found["connections"][address] for place, address in places.items()}, found
     federation.hub.kubectl("delete", "fjob", JOB, "-n", RESEARCH)
 
@@ -80,7 +84,7 @@ def test_each_refusal_is_in_the_gateways_log_and_metrics(attempted):
 
 def test_the_job_completes_despite_the_attacks(attempted):
     status = attempted[0].wait_for_end(JOB)
-    assert (ended(status), status["round"]) == ("Completed", 1)
+    assert (ended(status), status["round"]) == ("Completed", 2)
 
 
 def service_address(cluster, namespace, name):
