@@ -10,6 +10,10 @@ from io import BufferedReader, RawIOBase
 from pathlib import Path
 from typing import BinaryIO, TypeAlias, cast
 
+from fedward_imaging.dicom.errors import DicomError
+
+_ENDINGS = ("dcm", "dic", "dicom", "ima")
+
 
 @dataclass(frozen=True, slots=True)
 class Member:
@@ -41,11 +45,32 @@ def size_of(source: Source) -> int:
 
 
 def is_dicom(source: Source) -> bool:
-    """Return whether a file starts like DICOM, with or without the preamble."""
+    """Return whether a file starts like DICOM, with or without the preamble.
+
+    Raises:
+        DicomError: it does not, but seems to be what a failed copy has left of a DICOM file.
+    """
     if isinstance(source, Path) and not source.is_file():  # opening a pipe would block
         return False
     with open_source(source) as file:
         start = file.read(132)
+    if _starts_like_dicom(start):
+        return True
+    if _is_remnant(Path(str(source)), start):
+        raise DicomError("a file is empty, cut short or no DICOM; copy or export it again, or remove it")
+    return False
+
+
+def _is_remnant(path: Path, start: bytes) -> bool:
+    """Go by the name. Empty files such as LOCKFILE and export.log are no images, unlike IM0005 and 1.2.840.5."""
+    if path.name.startswith("."):
+        return False
+    ending = path.suffix[1:].lower()
+    is_numbered = any(map(str.isdecimal, path.name)) and (not ending or ending.isdecimal())
+    return ending in _ENDINGS or (is_numbered and not any(start))
+
+
+def _starts_like_dicom(start: bytes) -> bool:
     if start[128:] == b"DICM":
         return True
     first_elements = (0x00, 0x01, 0x02, 0x05, 0x08, 0x12, 0x16)

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from fedward_imaging.dicom.attributes import Attributes, FunctionalGroups
 from fedward_imaging.dicom.errors import DicomError
 
-SCOUT_TYPES = frozenset({"LOCALIZER", "SCOUT", "TOPOGRAM", "SURVIEW"})
+SCOUT_TYPES = frozenset({"LOCALIZER", "SCOUT", "TOPOGRAM", "SURVIEW", "REF_SURVIEW"})
 
 _COMPONENTS = {
     "adc": {"ADC"},

@@ -16,8 +16,10 @@ from fedward_imaging.dicom.frames import SCOUT_TYPES, Frame
 from fedward_imaging.dicom.headers import RADIOGRAPHS, Header, SeriesInfo
 from fedward_imaging.dicom.pixels import Decoder, read_plain
 
-_LOCALIZER = re.compile(r"lo[ck]ali[sz]|scout|survey|locator|(?<![a-z])loc(?![a-z])", re.IGNORECASE)
+_LOCALIZER = re.compile(r"lo[ck]ali[sz]|scout|survey|locator|pilot|(?<![a-z])loc(?![a-z])", re.IGNORECASE)
+_TOPOGRAM = re.compile(r"topo|scout|surview|scano|lo[ck]ali[sz]", re.IGNORECASE)
 _BOLUS_TRACKING = re.compile(r"monitoring|track|locator|smart ?prep|sure ?start", re.IGNORECASE)
+_MOST_LOCALIZER_SLICES = 3
 
 
 class Slice(NamedTuple):
@@ -42,10 +44,12 @@ class Series:
             return True
         # MR localizers and bolus tracking have no such mark. A name alone could also be that of a real scan.
         frames = (frame for header in self.headers for frame in header.frames if frame.has_position)
-        if self.info.modality == "MR" and _LOCALIZER.search(self.info.description):
+        name = self.info.description
+        if self.info.modality == "MR" and _LOCALIZER.search(name):
             orientations = [frame.orientation for frame in frames]
-            return any(math.dist(each, orientations[0]) > 0.5 for each in orientations)
-        if self.info.modality == "CT" and _BOLUS_TRACKING.search(self.info.description):
+            has_several_planes = any(math.dist(each, orientations[0]) > 0.5 for each in orientations)
+            return has_several_planes or 0 < len(orientations) <= _MOST_LOCALIZER_SLICES
+        if self.info.modality == "CT" and (_TOPOGRAM.search(name) or _BOLUS_TRACKING.search(name)):
             return len({frame.position for frame in frames}) == 1
         return False
 

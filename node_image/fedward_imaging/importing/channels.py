@@ -47,7 +47,7 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
         if missing := [name for name in names if plain_channel(name) not in given]:
             raise DicomError(f"the model needs {', '.join(missing)}; add that under channels in the rules")
         return {name: given[plain_channel(name)] for name in names}
-    modalities = {name: "CT" if is_ct(name) else _MODALITIES.get(plain_channel(name), "*") for name in names}
+    modalities = {name: _modality_of(name) for name in names}
     if len(names) > 1 and len(set(modalities.values()) - {"*"}) < len(names):
         raise DicomError(f"the model needs {', '.join(names)}; give --rules that say which series each of them is")
     return {name: SeriesRule(modality=(modality,)) for name, modality in modalities.items()}
@@ -63,8 +63,9 @@ def choose_scans(study: Sequence[Series], channels: Mapping[str, SeriesRule], dr
     """
     choice = Choice()
     candidates: dict[str, list[Stack]] = {name: [] for name in channels}
+    filters = {name: _with_modality(name, rule) for name, rule in channels.items()}
     for series in study:
-        names = [name for name, rule in channels.items() if rule.accepts(series.info)]
+        names = [name for name, rule in filters.items() if rule.accepts(series.info)]
         if not series.is_scan:
             choice.unused.append((series, _NO_SCAN))
             continue
@@ -101,6 +102,18 @@ def read_channels(scan: Mapping[str, Stack], channels: Mapping[str, SeriesRule])
     for name, stack in scan.items():
         volume = read_volume(stack, suv=channels[name].suv)
         yield volume if stack is first else resample(volume, first.grid)
+
+
+def _modality_of(channel: str) -> str:
+    return "CT" if is_ct(channel) else _MODALITIES.get(plain_channel(channel), "*")
+
+
+def _with_modality(channel: str, rule: SeriesRule) -> SeriesRule:
+    """Keep a PET out of the channel CT if the rule gives only a description, which both may have."""
+    modality = _modality_of(channel)
+    if rule.modality or modality not in ("CT", "MR", "PET"):
+        return rule
+    return rule.model_copy(update={"modality": (modality,)})
 
 
 def _only_stack(name: str, stacks: list[Stack], drawn: Container[str]) -> Stack:

@@ -246,3 +246,48 @@ def test_unmarked_scouts_and_bolus_tracking_are_no_problem(run, source, out, nam
     write_study(source, 1, {"Liver": LIVER}, **shared)
     write_study(source, 2, **shared, **geometry)
     assert "1 labelled and 0 unlabelled" in run()
+
+
+@pytest.mark.parametrize(
+    ("modality", "slices", "attributes"),
+    [
+        ("CT", 1, {"SeriesDescription": "Exam Summary", "ImageType": r"DERIVED\SECONDARY\REF_SURVIEW"}),
+        ("CT", 1, {"SeriesDescription": "Topogram 0.6 T20f", "ImageType": None}),
+        ("MR", 1, {"SeriesDescription": "FAST LOCALIZER"}),
+        ("MR", 3, {"SeriesDescription": "RF FAST PILOT"}),
+    ],
+)
+def test_a_scout_in_one_plane_is_no_case(run, source, modality, slices, attributes):
+    write_study(source, 1, {"Liver": LIVER}, modality=modality)
+    write_series(source / "scout", voxels(2)[:, :, :slices], AFFINE, modality, **attributes)
+    assert "1 labelled and 0 unlabelled" in run()
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [("IM0005", b""), ("1.2.840.5", bytes(100)), ("I50", bytes(4096)), ("lesion.DCM", b"<html>Timeout</html>")],
+    ids=["empty", "preamble", "zeros", "text"],
+)
+def test_a_file_that_a_failed_copy_left_is_a_problem(run, source, name, content):
+    write_study(source, 1, {"Liver": LIVER})
+    (source / "1" / name).write_bytes(content)
+    text = run(rules=RULES + "optional: tumour", code=1)
+    assert name in text
+    assert "tumour may be in a file that cannot be used" in text
+
+
+def test_empty_files_of_other_programs_are_no_problem(run, source, tmp_path):
+    write_study(source, 1, {"Liver": LIVER})
+    for name in ("LOCKFILE", "export2024.log", ".lock1", "._slice.dcm"):
+        (source / "1" / name).touch()
+    assert "1 labelled" in run(source=shutil.make_archive(tmp_path / "export", "zip", source))
+
+
+@pytest.mark.parametrize(("channel", "own", "other"), [("CT", "CT", "PT"), ("T2", "MR", "CT"), ("PET", "PT", "CT")])
+def test_a_channel_takes_no_modality_that_contradicts_its_name(run, source, out, channel, own, other):
+    write_study(source, 1, {"Liver": LIVER}, modality=own, SeriesDescription="Abdomen")
+    write_study(source, 2, {"Liver": LIVER}, modality=other, SeriesDescription="Abdomen")
+    run(rules=f"channels: {{{channel}: {{description: abdomen}}}}")
+    assert list(scans(out)) == [1]
+    run(rules=f"channels: {{{channel}: {{modality: [{own}, {other}]}}}}")
+    assert sorted(scans(out)) == [1, 2]

@@ -217,7 +217,7 @@ def test_a_last_slice_that_is_cut_anywhere_is_noticed(tmp_path, syntax):
         last.compress(syntax)
     path = Path(save(last).filename)
     whole = path.read_bytes()
-    for length in range(132, len(whole) - 8, 7):
+    for length in range(0, len(whole) - 8, 7):
         path.write_bytes(whole[:length])
         with pytest.raises(DicomError, match="cut short"):
             volume_in(tmp_path)
