@@ -5,6 +5,7 @@ To add a filter, add its settings to `fedward_protocol.plan` and its function to
 
 from __future__ import annotations
 
+import hashlib
 import math
 import os
 import tempfile
@@ -123,6 +124,21 @@ def exclude(rule: Exclude, update: Update, _: Random) -> None:
             raise RefusedError(Reason.FILTER_FAILED, f"exclude: no tensor of the model matches {pattern!r}")
         for name in names:
             update.values[update.tensors[name]] = 0
+
+
+def _exclude_copies(filters: Sequence[Filter], update: Update) -> None:
+    """Set to zero each tensor that repeats an excluded one: a tied tensor would leave under its other name.
+
+    Call it before all filters: they make copies differ, and zeros after noise would reveal that they were equal.
+    """
+    patterns = [pattern for rule in filters if isinstance(rule, Exclude) for pattern in rule.tensors]
+    tensors = {name: update.values[place] for name, place in update.tensors.items()}
+    excluded = {name for name in tensors if any(fnmatchcase(name, pattern) for pattern in patterns)}
+    sizes = {tensors[name].size for name in excluded}
+    digests = {hashlib.sha256(tensors[name].data).digest() for name in excluded}
+    for name, values in tensors.items():
+        if name not in excluded and values.size in sizes and hashlib.sha256(values.data).digest() in digests:
+            values[:] = 0
 
 
 def norm_clip(rule: NormClip | GaussianNoise, update: Update, _: Random) -> None:
@@ -284,6 +300,7 @@ def filter_update(
             if filters:
                 source = update = Update(source, model, out.parent, frozen_tensors(model, settings))
                 update.check_finite()
+                _exclude_copies(filters, update)
                 for index, rule in enumerate(filters):
                     found = _FILTERS[type(rule)](rule, update, Random(derive_key(key, index, rule.name)))
                     guarantees += [found] if found else []

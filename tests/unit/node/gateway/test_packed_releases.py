@@ -43,3 +43,13 @@ def test_a_share_is_one_of_the_trainable_values(tmp_path):
     tensors = {"backbone": np.zeros(SIZE), "head": 1000 + np.arange(SIZE) / SIZE}  # int8 would make them all equal
     _, left = release(tmp_path, tensors, [Percentile(name="percentile", keep=0.1)], "int8", trainable=("head",))
     assert np.flatnonzero(left["head"]).tolist() == list(range(4500, SIZE))
+
+
+@pytest.mark.parametrize("before", [[], [Percentile(name="percentile", keep=0.3)], [NOISE]])
+def test_an_excluded_tensor_does_not_leave_under_another_name(tmp_path, before):
+    filters = [*before, Exclude(name="exclude", tensors=("input",))]
+    tensors = {"input": normal(SIZE), "head": normal(SIZE, seed=1)}
+    _, tied = release(tmp_path, tensors | {"skip": tensors["input"]}, filters)
+    _, unchanged = release(tmp_path, tensors | {"skip": np.zeros(SIZE)}, filters)
+    assert tied["head"].any()
+    np.testing.assert_array_equal(tied["skip"], unchanged["skip"])
