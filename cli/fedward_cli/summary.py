@@ -29,6 +29,8 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     for split in board:
         yield from _scores(split, in_detail=split is board[0] or split.split == "external")
     yield from cautions(board)
+    if result.metric and result.model and result.model.round < result.rounds_done:
+        yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
     yield f"model:  {folder / 'model.safetensors'}"
     yield f"report: {folder / 'report.html'}"
     if (folder / MODEL_CARD).exists():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator, Sequence
-from datetime import timedelta
 from pathlib import Path
 
 from jinja2.filters import do_filesizeformat
@@ -146,7 +145,7 @@ def _facts(result: Result) -> dict[str, str]:
         "state": result.state,
         "rounds": f"{result.rounds_done} of {result.rounds_planned}",
         "model of round": str(result.model.round) if result.model else UNKNOWN,
-        "duration": str(timedelta(seconds=round(result.seconds))) if result.seconds else UNKNOWN,
+        "duration": wording.duration(result),
         "uploaded": do_filesizeformat(result.nbytes_up),
     }
 

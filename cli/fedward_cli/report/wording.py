@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from fedward_cli.report.table import UNKNOWN
 from fedward_cli.results import Result, Score, SiteResult, Split
 from fedward_cli.results.metrics import OF_SITES
@@ -69,6 +71,14 @@ def meaning(split: Split, result: Result) -> str:
     if result.metric:
         return "these cases selected the model, so their scores are optimistic"
     return "held-out cases that were scored during training"
+
+
+def duration(result: Result) -> str:
+    """Return how long a run took. A local run that was resumed or continued has timed only its last attempt."""
+    if not result.seconds:
+        return UNKNOWN
+    is_partial = result.attempt > 1 and not result.fetched
+    return f"{timedelta(seconds=round(result.seconds))}{' since the last start' if is_partial else ''}"
 
 
 def guarantee(site: SiteResult, result: Result) -> str:

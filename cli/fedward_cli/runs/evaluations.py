@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from fedward_cli.results import SPLITS, SiteResult, Split
+from fedward_cli.results.metrics import split_name
 from fedward_cli.results.pooling import SiteEvaluation
 from fedward_cli.runs.observe import History, means
 from fedward_protocol.estimates.histograms import Histogram
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -32,8 +34,8 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
     return found
 
 
-def gaps(plan: Plan, found: Evaluations) -> Iterator[str]:
-    """Yield a sentence for each reason why a completed job's scores leave out sites."""
+def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterator[str]:
+    """Yield a sentence for each reason why a completed job's scores leave out sites; `regions` as in `Pool`."""
     validated = found["validation"]
     unscored = [site for site in plan.training_sites if site not in validated]
     if validated and unscored:
@@ -49,8 +51,33 @@ def gaps(plan: Plan, found: Evaluations) -> Iterator[str]:
     unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
     if plan.evaluation.train_alone and unpaired:
         yield f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
+    paired = {name: site.summaries.gains for name, site in found["test"].items() if site.summaries.gains}
+    if lacking := _lacking(paired, regions, "paired scores"):
+        yield f"some comparisons with training alone leave out {lacking}"
     for split, sites in found.items():
+        if lacking := _lacking(_averaged(sites), regions, "finite value"):
+            yield f"some means ({split}) leave out {lacking}"
         yield from _unpooled(split, sites)
+
+
+def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
+    """Return each site's metrics that enter a mean. A pooled AUC also covers sites without an AUC of their own."""
+    pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
+    return {
+        name: {metric for metric, mean in site.metrics.items() if mean.count} - pooled
+        for name, site in sites.items()
+        if site.metrics
+    }
+
+
+def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], what: str) -> str:
+    """Name the sites that lack a metric of other sites, if any. Regions do not count: a site need not have each."""
+    everywhere = {metric for own in metrics.values() for metric in own if not split_name(metric, regions)[1]}
+    missing = {site: absent for site, own in metrics.items() if (absent := everywhere.difference(own))}
+    if not missing:
+        return ""
+    names = sorted({metric for absent in missing.values() for metric in absent})
+    return f"{_listed(list(missing))}, which released no {what} of {_listed(names)}"
 
 
 def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:

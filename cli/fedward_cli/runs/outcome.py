@@ -63,8 +63,9 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     model_round = model.round if model else -1
     sites = tuple(_site(name, plan, history, model_round) for name in plan.sites)
     task = _segmentation(plan)
+    regions = task.regions if task else ()
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
-    pools = [Pool(split, each, task.regions if task else ()) for split, each in evaluations.items()]
+    pools = [Pool(split, each, regions) for split, each in evaluations.items()]
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
         for number, closed in sorted(history.closed.items())
@@ -76,7 +77,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and evaluations:
-        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in gaps(plan, evaluations)]
+        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in gaps(plan, evaluations, regions)]
     return Result(
         state=ending.state,
         name=plan.job.name,

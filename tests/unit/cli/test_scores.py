@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from fedward_cli.errors import InputError
 from fedward_cli.main import app
 from fedward_cli.progress import of_status
-from fedward_cli.report.comparison import compare_runs
+from fedward_cli.report.comparison import Comparison, compare_runs
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
@@ -165,6 +165,39 @@ def test_sites_that_a_figure_leaves_out_are_named(tmp_path):
         assert "leave out south: the positive or the negative patients are fewer than minCases" in text
         assert "leaves out west: there is no test patient" in text
         assert "leaves out east: no result arrived" in text
+
+
+def test_a_site_that_lacks_a_metric_is_named_unless_that_is_of_a_region(tmp_path):
+    north = per_case(dice=[0.7, 0.8, 0.9], hd95=[1, 2, 3], dice_et=[0.6, 0.7, 0.8])
+    reports = {"north": north, "south": per_case(dice=[0, 0.1, 0.2])}
+    ended(tmp_path, reports, reports)
+    for text in texts(tmp_path):
+        for split in ("test", "validation"):
+            assert f"some means ({split}) leave out south, which released no finite value of hd95" in text
+
+
+def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tmp_path):
+    tests = {"north": classified(*predictions(9, 9, 0)), "south": classified(*predictions(0, 9, 0))}
+    for site, names in (("north", ("accuracy", "auc")), ("south", ("accuracy",))):
+        tests[site] |= plain(**dict.fromkeys(names, 0.7))
+        tests[site]["summaries"].MergeFrom(Summaries(gains=dict.fromkeys(names, summarise([0, 0.1, 0.2]))).message())
+    result = ended(tmp_path, {}, tests, evaluation={"trainAlone": True})
+    assert [each.detail for each in result.problems] == [
+        "some comparisons with training alone leave out south, which released no paired scores of auc"
+    ]
+
+
+@pytest.mark.parametrize(("delivered", "is_named"), [(2, True), (6, False)])
+def test_the_summary_names_a_delivered_model_that_is_not_the_last(tmp_path, delivered, is_named):
+    result = runs.result(metric="dice", model={"round": delivered, "digest": ""})
+    assert ("the model is that of round 2 of 6, with the best dice" in achievements(result, tmp_path)) == is_named
+
+
+def test_the_duration_of_a_continued_run_is_not_given_as_that_of_all_rounds(tmp_path):
+    first = runs.write(tmp_path / "first", runs.result())
+    continued = runs.write(tmp_path / "continued", runs.result(attempt=2))
+    assert "in 6 rounds (0:03:20 since the last start)" in Page(continued).text
+    assert ["duration", "0:03:20", "0:03:20 since the last start"] in Comparison([first, continued]).facts().rows
 
 
 def test_the_test_of_another_model_is_not_shown(tmp_path):
