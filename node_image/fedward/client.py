@@ -12,7 +12,7 @@ from typing import Any
 
 from fedward.exchange import DivergedError
 from fedward.job_file import VARIABLE, Job, job
-from fedward.models import Arrays, Model, arrays_of, check_first, load_into
+from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, load_into
 from fedward.splits import Split, T, divide, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
@@ -54,6 +54,7 @@ def _first_model(model: Model, current: Job) -> Arrays:
         load_into(model, without_wrapper(read_weights(current.weights), arrays_of(model)))
     first = arrays_of(model)
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
+    check_tied(model, current.plan["model"]["local"])
     return first
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from fedward.job_file import Job
-from fedward.models import Arrays, Model, check_shapes, load_into, unwrapped
+from fedward.models import Arrays, Model, arrays_of, check_shapes, load_into, tied_names, unwrapped
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
 
@@ -56,10 +56,15 @@ class Exchange:
         distances = [(each - self._anchor[name]).square().sum() for name, each in parameters.items()]
         return torch.stack(distances).sum()
 
-    def write(self, trained: Arrays) -> None:
+    def write(self, model: Model) -> None:
         """Write the trained weights. Tensors named by `model.local` stay here; the file has their received values."""
+        trained = arrays_of(model)
         received = read_tensors(self._model)
         check_shapes(trained, received)
+        for name, loaded in tied_names(model).items():
+            # Noise makes the copies differ. In an update, that difference would use up the norm that filters allow.
+            if not self._stays_local(name) and not np.array_equal(received[name], received[loaded]):
+                trained[name] = received[name] + (trained[loaded] - received[loaded])
         for name, values in trained.items():
             if not np.isfinite(values).all():
                 detail = f"{name} is not finite after training; try a lower learning rate, or no mixed precision"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any, TypeAlias
 
@@ -42,6 +43,33 @@ def arrays_of(model: Model) -> Arrays:
         name: np.asarray(each.detach().cpu().float() if hasattr(each, "detach") else each, np.float32)
         for name, each in _tensors(model).items()
     }
+
+
+def tied_names(model: Model) -> dict[str, str]:
+    """Map each further name of a tensor to its last name, whose values it has after loading."""
+    memories: dict[str, object] = {}
+    for name, each in _tensors(model).items():
+        if not hasattr(each, "data_ptr"):
+            memories[name] = id(each)
+            continue
+        with suppress(RuntimeError):  # a tensor without storage
+            if each.data_ptr():
+                memories[name] = (each.data_ptr(), tuple(each.shape), each.stride())
+    last = {memory: name for name, memory in memories.items()}
+    return {name: last[memory] for name, memory in memories.items() if name != last[memory]}
+
+
+def check_tied(model: Model, local: Sequence[str]) -> None:
+    """Check that no tensor of `model.local` would leave the site under another name.
+
+    Raises:
+        RefusedError: TRAINING_FAILED.
+    """
+    for pair in tied_names(model).items():
+        shared = [name for name in pair if not any(fnmatchcase(name, pattern) for pattern in local)]
+        if len(shared) == 1:
+            detail = f"model.local: {' and '.join(pair)} are the same tensor; add {shared[0]}, or it leaves the site"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
 
 
 def check_first(model: Arrays, local: Sequence[str], trainable: Sequence[str] = ()) -> None:

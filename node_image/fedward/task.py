@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fedward.exchange import Exchange
-from fedward.models import Model, arrays_of
+from fedward.models import Model
 from fedward.scores import Scores
 from fedward.splits import is_external
 from fedward_protocol.plan import MOST_METRICS, metric_name
@@ -171,7 +171,7 @@ class Task:
         if self.trains:
             if samples < 1:
                 raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
-            self._exchange.write(arrays_of(model))
+            self._exchange.write(model)
         self._enter(self._stage)
         result = {"samples": int(samples), "metrics": means, "steps": int(steps), "loss": float(loss)}
         result |= {"epsilon": float(epsilon), "delta": float(delta)}
