@@ -82,7 +82,7 @@ def _commands() -> Iterator[str]:
 
 def _command(path: str, command: Any) -> Iterator[str]:
     yield f"## {path}"
-    yield inspect.cleandoc(command.help or "")
+    yield re.sub(r"(?m)^fedward .*$", r"```\n\g<0>\n```", inspect.cleandoc(command.help or ""))
     yield _table(("parameter", "meaning"), [_parameter(each) for each in command.params if not each.hidden])
     for name, each in sorted(getattr(command, "commands", {}).items()):
         if not each.hidden:
@@ -99,7 +99,7 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
         notes.append("Required.")
     elif parameter.default and not callable(parameter.default):
         notes.append(f"Default: `{parameter.default}`.")
-    return f"`{name}`", " ".join(notes)
+    return " or ".join(f"`{each}`" for each in name.split(" | ")), " ".join(notes)
 
 
 def _python() -> Iterator[str]:
