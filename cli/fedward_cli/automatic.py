@@ -10,13 +10,13 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_cli import machine
 from fedward_cli.errors import InputError, damaged
 from fedward_cli.job_file import JobFile
-from fedward_cli.local import machine
-from fedward_cli.local.site_data import SiteData, survey_sites
 from fedward_cli.new_job import plain_spec
 from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_cli.runs.folder import Folder
+from fedward_cli.site_data import SiteData, survey_sites
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured
 

@@ -17,9 +17,9 @@ from pydantic import BaseModel, ValidationError
 
 from fedward_cli import yaml_text
 from fedward_cli.errors import InputError
-from fedward_cli.local.site_data import SiteData
 from fedward_cli.new_job import new_job, site_documents
 from fedward_cli.results import Configuration
+from fedward_cli.site_data import SiteData
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path

@@ -13,8 +13,8 @@ from pydantic.alias_generators import to_camel
 from fedward import tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.job_file import JobFile
-from fedward_cli.local.machine import VISIBLE_GPUS
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
+from fedward_cli.machine import VISIBLE_GPUS
 from fedward_cli.portability import file_notes
 from fedward_cli.traffic import FirstModel, traffic
 from fedward_cli.yaml_text import dump_all

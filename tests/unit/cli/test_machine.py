@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from fedward_cli.local.machine import Gpu, cores, disk_shortage, share_gpus
 from fedward_cli.local.processes import Addresses, Commands
+from fedward_cli.machine import Gpu, cores, disk_shortage, share_gpus
 from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.runs.folder import Folder, begin
 from fedward_cli.view import Lines

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from fedward_cli.local.machine import cores
+from fedward_cli.machine import cores
 from fedward_cli.results import DataWarning
 from fedward_protocol.comparison import compare_sites, listed
 from fedward_protocol.notices import NoticeCode
