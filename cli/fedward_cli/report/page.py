@@ -26,8 +26,8 @@ from fedward_cli.results import (
     read_warnings,
     shown_metric,
 )
-from fedward_cli.results.metrics import by_relevance
 from fedward_protocol.files import write_file
+from fedward_protocol.known_metrics import by_relevance
 
 _MOST_PLOTS = 4
 

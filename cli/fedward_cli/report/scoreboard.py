@@ -10,7 +10,8 @@ from fedward_cli.report.examples import BRATS_NAMES
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
-from fedward_cli.results.metrics import OF_SITES, by_relevance, is_quality, split_name
+from fedward_cli.results.metrics import OF_SITES, split_name
+from fedward_protocol.known_metrics import by_relevance, is_quality
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 ALL_SITES = "all sites"

@@ -4,20 +4,12 @@ from __future__ import annotations
 
 import csv
 import io
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
 from fedward_protocol.files import write_file
-
-_MONTH = "(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(uary|ruary|ch|il|e|y|ust|t|tember|ober|ember)?"
-_CONVERTED = re.compile(
-    rf"\s*[=+\-@'].*|[\t\r\n].*|true|false|\.?\d[\d.,:/%e+\- ]*|{_MONTH}[-/ ]?\d+|\d+[-/ ]?{_MONTH}[-/ \d]*",
-    re.IGNORECASE | re.DOTALL,
-)
-"""What a spreadsheet takes for a formula, a truth value, a number or a date."""
-_SHOWN_UNCHANGED = re.compile(r"0|[1-9]\d{0,8}")
+from fedward_protocol.spreadsheets import cell
 
 
 def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> None:
@@ -39,17 +31,11 @@ def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]
     """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
     text = io.StringIO()
     writer = csv.writer(text)
-    writer.writerow(map(_cell, header))
-    writer.writerows(map(_cell, row) for row in rows)
+    writer.writerow(map(cell, header))
+    writer.writerows(map(cell, row) for row in rows)
     content = text.getvalue()
     # Excel reads UTF-8 only after a byte order mark.
     write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
-
-
-def _cell(value: object) -> object:
-    if isinstance(value, str) and _CONVERTED.fullmatch(value) and not _SHOWN_UNCHANGED.fullmatch(value):
-        return f"'{value}"
-    return value
 
 
 def _site(site: SiteResult, fields: Sequence[str]) -> list[object]:

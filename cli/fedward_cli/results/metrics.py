@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping
 
 from fedward_cli.results.records import (
@@ -10,16 +9,13 @@ from fedward_cli.results.records import (
     Record,
     Value,
 )
+from fedward_protocol.known_metrics import by_relevance
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
 """Ends the name of a mean of AUCs."""
 
 BRATS_LABELS = ("wt", "tc", "et", "et_present")
-
-_QUALITIES = ("dice", "auc", "auroc", "rocauc", "iou", "sensitivity", "specificity", "accuracy", "acc", "f1")
-_ERRORS = ("hd95", "hausdorff", "mae", "mse", "rmse", "error", "loss")
-_BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})
 
 
 class Mean(Record):
@@ -49,30 +45,6 @@ def shown_overall(chosen: str, overall: Mapping[str, float]) -> tuple[str, str]:
     return metric, name_of_mean(metric) if name_of_mean(metric) in overall else metric
 
 
-def by_relevance(names: Iterable[str], chosen: str = "") -> list[str]:
-    """Order metrics: the chosen one, measures of quality, errors, unknown ones, and last counters such as `epoch`."""
-    known = _QUALITIES + _ERRORS
-
-    def rank(name: str) -> tuple[bool, int, int, str]:
-        words = _words(name)
-        unknown = len(known) + bool(words & _BOOKKEEPING)
-        # The last one counts: dice_loss is a loss.
-        position = max((known.index(word) for word in words if word in known), default=unknown)
-        return name != chosen, position, len(words), name
-
-    return sorted(set(names), key=rank)
-
-
-def is_quality(name: str) -> bool:
-    """Return whether a name is that of a well-known metric of which more is better."""
-    return not _words(name).isdisjoint(_QUALITIES) and not is_error(name)
-
-
-def is_error(name: str) -> bool:
-    """Return whether a name is that of a well-known metric of which less is better."""
-    return not _words(name).isdisjoint(_ERRORS)
-
-
 def split_name(name: str, regions: Collection[str]) -> tuple[str, str]:
     """Split `dice_liver` into metric and region; other names have no region."""
     for metric in ("dice", "hd95", "surface_dice"):
@@ -98,7 +70,3 @@ def mean_over_sites(by_site: dict[str, Metrics]) -> dict[str, float]:
             if mean.value is not None:
                 values.setdefault(name, []).append(mean.value)
     return {name: sum(found) / len(found) for name, found in sorted(values.items())}
-
-
-def _words(name: str) -> set[str]:
-    return set(re.split(r"[^a-z0-9]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z]|AU)", "_", name).lower()))

@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from fedward_cli.errors import InputError
-from fedward_cli.results.metrics import Metrics, is_error, is_quality, split_name
+from fedward_cli.results.metrics import Metrics, split_name
 from fedward_cli.results.records import (
     RESULT,
     Amount,
@@ -22,6 +22,7 @@ from fedward_cli.results.records import (
     parse,
 )
 from fedward_cli.results.scores import RocCurve, Score
+from fedward_protocol.known_metrics import is_error, is_quality
 
 
 class Problem(Record):
