@@ -9,19 +9,22 @@ from collections.abc import Mapping
 from typing import Any
 
 from fedward.scores import CaseScores
+from fedward_protocol.known_metrics import by_relevance, is_error
 from fedward_protocol.plan import Evaluation, metric_name
+from fedward_protocol.spreadsheets import cell
 
 _ERROR = "label_error"
 """Of a classifier: the largest distance between a probability and its label."""
 
 
 def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> bytes:
-    """Return the cases of all splits as CSV, ordered by a classifier's error, the job's metric, or else the first."""
+    """Return the cases of all splits as CSV, by a classifier's error, the job's metric or the most relevant one."""
     rows = [row for split, scores in splits.items() for row in _rows(split, scores)]
     columns = list(dict.fromkeys(name for row in rows for name in row))
     metrics = [metric_name(name) for scores in splits.values() for name in scores.values]
-    key = next((name for name in (_ERROR, evaluation.metric, *metrics) if name in columns), "")
-    sign = -1 if key == _ERROR or evaluation.direction == "minimize" else 1
+    key = next((name for name in (_ERROR, *by_relevance(metrics, evaluation.metric)) if name in columns), "")
+    less_is_better = evaluation.direction == "minimize" if key == evaluation.metric else is_error(key)
+    sign = -1 if less_is_better else 1
     rows.sort(key=lambda row: sign * row[key] if key in row else math.inf)
 
     text = io.StringIO()
@@ -33,7 +36,7 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> byte
 
 def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = [
-        {"case": _as_text(case), "patient": _as_text(patient), "split": split}
+        {"case": cell(case), "patient": cell(patient), "split": split}
         for case, patient in zip(scores.cases, scores.patients, strict=True)
     ]
     for name, values in scores.values.items():
@@ -47,8 +50,3 @@ def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
             row[f"label_{name}"] = int(label)
             row[f"probability_{name}"] = float(probability)
     return rows
-
-
-def _as_text(name: str) -> str:
-    """Keep a spreadsheet from running a name as a formula."""
-    return f"'{name}" if name.lstrip().startswith(("=", "+", "-", "@")) else name

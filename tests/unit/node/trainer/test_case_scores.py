@@ -84,3 +84,24 @@ def test_the_table_has_the_worst_case_first(direction, order):
     scores = fedward.per_case({"val/x": [math.nan, 2, 1]}, cases=["a", "b", "=c"], patients=range(3)) | {"other": 1.0}
     table = case_table({"test": scores.single}, Evaluation(metric="val_x", direction=direction))
     assert [line.split(",")[0] for line in table.decode().splitlines()[1:]] == order
+
+
+@pytest.mark.parametrize(
+    ("metrics", "evaluation"),
+    [
+        ({"hd95": [1, 50, 3]}, Evaluation()),
+        ({"dice": [0.9, 0.1, 0.5]}, Evaluation(metric="loss", direction="minimize")),
+        ({"volume": [1, 2, 3], "dice": [0.9, 0.1, 0.5]}, Evaluation()),
+    ],
+)
+def test_without_the_jobs_metric_a_well_known_one_orders_the_table(metrics, evaluation):
+    scores = fedward.per_case(metrics, cases=["best", "worst", "middle"], patients=range(3))
+    table = case_table({"test": scores.single}, evaluation)
+    assert [line.split(",")[0] for line in table.decode().splitlines()[1:]] == ["worst", "middle", "best"]
+
+
+def test_a_spreadsheet_takes_no_name_in_the_table_for_a_number_or_a_date():
+    names = ["005", "1e5", "mar-1", "17"]
+    scores = fedward.per_case({"dice": [0.1, 0.2, 0.3, 0.4]}, cases=names, patients=names)
+    rows = [line.split(",")[:2] for line in case_table({"test": scores.single}, Evaluation()).decode().splitlines()]
+    assert rows[1:] == [[name, name] for name in ("'005", "'1e5", "'mar-1", "17")]
