@@ -32,7 +32,7 @@ def hospitals(federation):
             claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
             kubectl(site, "apply", "-f", "-", manifest=claim)
     yield sites
-    federation.hub.kubectl("delete", "fjob", "automatic", "-n", RESEARCH, "--ignore-not-found")
+    federation.hub.kubectl("delete", "fjob", "automatic", "automatic-for-west", "-n", RESEARCH, "--ignore-not-found")
     kubectl(federation.sites["south"], "delete", "-f", str(IMPORT), "--ignore-not-found", "--wait=false")
     for site in sites:
         federation.upgrade_site(site.name, *offering(site), "--set", "policy.keepCaseScores=false")
@@ -46,12 +46,14 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     liver_scans.write_nifti(bound_volume(west, "liver-scans"))
 
     digest = train_once_statistics_are_shared(federation, hospitals)
-    federation.hub.kubectl("delete", "fjob", "automatic", "-n", RESEARCH)
+    assert resend(federation, west) == digest
+    federation.hub.kubectl("delete", "fjob", "automatic", "automatic-for-west", "-n", RESEARCH)
     wait_until("the job is gone at south", lambda: "automatic" not in kubectl(south, "get", "sjob,pods", "-o", "name"))
 
     for site in hospitals:
         assert digest[:12] in federation.fedward(site.cluster, "models", "-n", site.namespace)
         assert digest in received_digests(site)
+    assert received_digests(west).count(digest) == 2
     fedward = partial(federation.fedward, south.cluster)
     model = tmp_path / "model"
     fedward("models", "get", "automatic", "-n", south.namespace, "--out", str(model))
@@ -101,6 +103,15 @@ def train_once_statistics_are_shared(federation, hospitals):
     chosen = {each["field"] for each in status["choices"]}
     assert "training.patch" in chosen
     assert "training.batchSize" not in chosen
+    return status["model"]["sha256"]
+
+
+def resend(federation, site):
+    """Deliver the model again, as to a site that was offline, and return the SHA-256 of what was delivered."""
+    manifest = federation.fedward(federation.hub, "models", "resend", "automatic", "--site", site.name, "-n", RESEARCH)
+    federation.hub.kubectl("apply", "-f", "-", manifest=yaml.safe_load(manifest))
+    status = federation.wait_for_end(f"automatic-for-{site.name}")
+    assert ended(status) == "Completed", status
     return status["model"]["sha256"]
 
 

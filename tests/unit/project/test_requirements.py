@@ -38,6 +38,7 @@ def locked(extra):
         ("server", {"torch", "monai", "nibabel", "kubernetes"}),
         ("gateway", {"torch", "monai", "nibabel", "kubernetes"}),
         ("tracker", {"torch", "monai", "pandas", "kubernetes"}),
+        ("cli", {"torch", "pylibjpeg-libjpeg"}),  # the second is under the GPL
     ],
 )
 def test_a_part_does_not_install_forbidden_packages(extra, forbidden):
