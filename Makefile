@@ -8,7 +8,7 @@ SKIPPED := .pytest_cache/skipped
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks images bundle release lock clean
+.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -88,6 +88,14 @@ crds metrics reference wire: setup ## generate custom resource definitions, docs
 	@$(BIN)/python scripts/generate.py $@
 attacks: setup  ## measure the attacks in docs/threat-model.md
 	@$(BIN)/python -m tests.attacks.attacks
+
+# Targets of the first release. Dashboards and rules are no longer generated, so `dashboards` only checks them.
+charts: crds
+dashboards: setup
+	@$(BIN)/pytest -q tests/monitoring
+monitor-demo: setup
+	@$(BIN)/fedward phantom data/phantom
+	@scripts/with_prometheus.sh $(BIN)/fedward run examples/brain-tumour.yaml --out out/monitor-demo
 
 images:         ## build the container images
 	@scripts/images.sh
