@@ -284,7 +284,7 @@ def site_state(state: JobState, connections: Connections, name: str) -> str:
     connection = connections.of(name)
     if connection.away_since is not None:
         if state.is_over and connection.attaches and connection.away_since >= state.last_event_at:
-            return "Attending"  # it stayed to the end, and left when it was told to
+            return "Attending"  # it stayed until the job ended
         return "Lost" if state.sites[name].cases is not None else "Absent"
     if name in state.arrivals and not state.is_over:
         return "Submitted"
