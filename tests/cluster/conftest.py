@@ -66,7 +66,7 @@ def running(federation):
     """A job "brain" that runs at the hub and at one hospital: federation, site, the two operators."""
     north = federation.start(POLICY)
     hub, site = federation.running
-    federation.wait_for("brain", "Running", "True")
+    federation.wait_for_aggregator("brain")
     wait_until("a trainer", lambda: jobs(federation.hospital, north))
     return federation, north, hub, site
 

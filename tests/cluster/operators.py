@@ -227,6 +227,12 @@ class Federation:
         """Change a FederatedJob's spec."""
         self.hub.patch(f"{GROUP}/namespaces/{self.namespace}/federatedjobs/{name}", {"spec": spec})
 
+    def reconcile(self, name: str) -> None:
+        """Change a job, and wait until the hub's operator has reconciled everything up to this change."""
+        self.patch(name, {"ttlSecondsAfterFinished": 1000})
+        generation = self.get(name)["metadata"]["generation"]
+        wait_until("reconciled", lambda: self.get(name)["status"]["observedGeneration"] == generation)
+
     def revoke(self, site: str) -> None:
         """Revoke a site at the hub."""
         self.hub.patch(f"{GROUP}/federatedsites/{site}", {"spec": {"revoked": True}})
@@ -253,6 +259,17 @@ class Federation:
             lambda: self.condition(name, kind),
             is_it=lambda seen: seen.get("status") == status and reason in (None, seen["reason"]),
         )
+
+    def wait_for_aggregator(self, name: str) -> None:
+        """Wait until a job's aggregator has all its objects, and its pod runs.
+
+        `Running=True` does not say so: the hub records an attempt first, and then creates the objects in any order.
+        """
+        services = f"/api/v1/namespaces/{self.namespace}/services"
+        wait_until(f"{name}: a Service", lambda: f"{name}-aggregator" in names(self.hub, services))
+        wait_until(f"{name}: a certificate", lambda: read_secret(self.hub, self.namespace, f"{name}-aggregator-tls"))
+        the_pod(self.hub, self.namespace, "aggregator")
+        self.wait_for(name, "Running", "True")
 
     def site_of(self, name: str = "brain") -> dict:
         """Read the status of a FederatedJob's first site, empty if it is missing."""

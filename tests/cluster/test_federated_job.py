@@ -93,6 +93,8 @@ def test_each_transition_has_one_event(running):
         return [event["reason"] for event in federation.hub.request("GET", path)["items"]]
 
     # The job starts again if its pod was shortly pending.
+    federation.reconcile("brain")
+    federation.wait_for("brain", "Running", "True")
     assert reasons().count("Starting") == 1 + reasons().count("VolumePending")
     hub.kill()
     federation.start_hub()
@@ -222,8 +224,8 @@ def test_jobs_with_the_same_name_in_two_namespaces_are_independent(running):
     federation.hub.request("POST", "/api/v1/namespaces", {"metadata": {"name": federation.namespace}})
     federation.submit("brain", [north])
     federation.wait_for("brain", "Running", "True")
-    assert len(site_jobs(federation.hub, f"fedward-site-{north}")) == 2
     wait_until("two trainers", lambda: jobs(federation.hospital, north), is_it=lambda found: len(found) == 2)
+    assert len(site_jobs(federation.hub, f"fedward-site-{north}")) == 2
     run_kubectl(federation.hub, "delete", "fjob", "brain", "-n", federation.namespace)
     wait_until("one trainer", lambda: jobs(federation.hospital, north), is_it=lambda found: len(found) == 1)
     assert jobs(federation.hub, first) == ["brain-aggregator-1"]

@@ -36,7 +36,9 @@ class Relay(socketserver.BaseRequestHandler):
     def handle(self):
         header = b""
         while not header.endswith(b"\r\n\r\n"):
-            header += self.request.recv(1)
+            if not (byte := self.request.recv(1)):
+                return
+            header += byte
         with contextlib.suppress(OSError), socket.create_connection(self.server.target) as there:
             self.request.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
             back = threading.Thread(target=self.pump, args=(there, self.request), daemon=True)
@@ -135,14 +137,17 @@ def aggregator(federation, tmp_path, monkeypatch):
     for site in federation.sites:
         federation.heartbeat(site)
     federation.submit("brain", federation.sites, rounds={"count": 3, "quorum": 1})
-    federation.wait_for("brain", "Running", "True")
+    federation.wait_for_aggregator("brain")
     made = Aggregator(federation, tmp_path / "aggregator", relay.target[1])
     made.start()
-    federation.wait_for("brain", "Running", "True", "WaitingForQuorum")
-    yield made
-    made.kill()
-    relay.shutdown()
-    relay.server_close()
+    try:
+        federation.wait_for("brain", "Running", "True", "WaitingForQuorum")
+        yield made
+    finally:
+        made.kill()
+        relay.shutdown()
+        relay.server_close()
+        sys.stderr.write((made.folder / "log").read_text())  # pytest shows it where a test failed
 
 
 def test_a_site_revoked_while_the_operator_was_down_is_dismissed_and_the_job_continues(federation, aggregator):

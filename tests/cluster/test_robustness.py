@@ -106,13 +106,6 @@ def test_a_job_completes_although_its_operator_crashes_at_any_write(federation, 
     assert sorted(key[1] for key in made) == sorted([*at_the_hub, *at_the_hospital])
 
 
-def reconcile(federation):
-    """Change the job, and wait until the hub's operator has reconciled everything up to this change."""
-    federation.patch("brain", {"ttlSecondsAfterFinished": 1000})
-    generation = federation.get("brain")["metadata"]["generation"]
-    wait_until("reconciled", lambda: federation.get("brain")["status"]["observedGeneration"] == generation)
-
-
 def restart_if_ended(federation, operator):
     """Restart an operator that could not renew its Lease, as the kubelet does; return the running one."""
     if operator.process.poll() is None:
@@ -130,7 +123,7 @@ def test_a_restarted_operator_does_not_repeat_writes(running):
     hub, site = federation.restart(hub), federation.restart(site)
     for operator in (hub, site):
         wait_until("caught up", lambda o=operator: o.metric("fedward_operator_reconciles_total", result="done") >= 1)
-    reconcile(federation)
+    federation.reconcile("brain")
     assert hub.metric("fedward_operator_api_calls_total", verb="apply") == 1  # the generation that was observed
     assert hub.metric("fedward_operator_api_calls_total", verb="delete") == 0
 
@@ -223,7 +216,7 @@ def test_a_deleted_site_stays_in_the_status_of_its_job(running):
     federation, north, hub, _ = running
     federation.hub.request("DELETE", f"{GROUP}/federatedsites/{north}")
     wait_until("the deletion is noticed", lambda: hub.metric("fedward_operator_site_connected", site=north) == 0)
-    reconcile(federation)
+    federation.reconcile("brain")
     assert federation.site_of()["name"] == north
     assert federation.condition("brain", "Running")["status"] == "True"
 
