@@ -2,14 +2,18 @@
 # Install what the end-to-end tests and image builds need on Debian.
 set -euo pipefail
 packages=(
-  containerd runc containernetworking-plugins conntrack iproute2 ipset iptables  # nodes
+  containernetworking-plugins conntrack iproute2 ipset iptables             # nodes
   buildah mmdebstrap                                                        # images
   tinyproxy nginx libnginx-mod-stream                                       # a hospital's proxy, the hub's ingress proxy
   zsh fish libfaketime                                                      # shells with completion, wrong clocks
   orthanc orthanc-dicomweb dicom3tools dcm2niix                             # a PACS, and other readers of DICOM
 )
+# Docker's own package of these two programs conflicts with Debian's, so one that is installed is kept.
+for program in containerd runc; do
+  command -v $program >/dev/null || packages+=($program)
+done
 if dpkg -s "${packages[@]}" >/dev/null 2>&1; then exit 0; fi
 # Debian starts a newly installed service unless it is masked.
 if [ -d /run/systemd/system ] && ! dpkg -s orthanc >/dev/null 2>&1; then systemctl mask --quiet orthanc; fi
 apt-get update -qq
-RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-install-recommends "${packages[@]}" >/dev/null
+RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -qq --yes --no-remove --no-install-recommends "${packages[@]}" >/dev/null
