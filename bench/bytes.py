@@ -11,7 +11,7 @@ from typing import NamedTuple
 from bench import Row, bytes_program
 from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local
-from fedward_cli.view import View
+from fedward_cli.terminal.view import View
 
 ROUNDS = 2
 SITES = ("north", "south")

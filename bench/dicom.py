@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
-from tests.dicom_files import write_series
+from hack.dicom_files import write_series
 
 from bench import Row
 

@@ -18,12 +18,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import patch
 
+from hack.federation.commands import fedward, kubectl_of
+from hack.federation.operators import Federation, end_pod, read_secret, resource, the_pod
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
 from hack.link import Link
 from hack.processes import DAY, anonymous_memory
-from tests.cluster.commands import fedward, kubectl_of
-from tests.cluster.operators import Federation, end_pod, read_secret, resource, the_pod
 
 from bench import Row
 from bench.federation import MB, start_sites, write_model

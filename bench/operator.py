@@ -13,13 +13,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from hack.federation.commands import run_kubectl
+from hack.federation.operators import GROUP, POLICY, ROOT, Federation, Operator
 from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import run_kubectl
-from tests.cluster.operators import GROUP, POLICY, ROOT, Federation, Operator
 
 from bench import Row
 

@@ -23,10 +23,10 @@ from bench.paper_report import Outcome, mean_dice, write_figure, write_table
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.dataset import case_patients, divide, read_case
 from fedward_imaging.datasets.layouts import find_cases, wanted_channels
-from fedward_imaging.device import prepare_device
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
+from fedward_imaging.training.device import prepare_device
 from fedward_protocol.plan import Data, Plan
 
 SHARES = (77, 32, 30, 20, 18, 13, 11, 11, 9, 7, 6, 5, 3)

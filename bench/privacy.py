@@ -14,9 +14,9 @@ from monai.transforms import NormalizeIntensity
 from torch.nn.utils import parameters_to_vector, vector_to_parameters
 
 from bench import Row
-from fedward_cli.phantom import SITES, grow_tumour, scan, warp_atlas
-from fedward_imaging.evaluation.scores import dice
+from fedward_cli.data.phantom import SITES, grow_tumour, scan, warp_atlas
 from fedward_imaging.segmentation import losses
+from fedward_imaging.segmentation.scores import dice
 from fedward_imaging.segmentation.training import shuffled_batches
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol.plan import DifferentialPrivacy, Optimizer, Plan, Rounds, Training

@@ -29,7 +29,7 @@ USES = {
     "imaging": ["python -c 'import fedward_imaging.survey, fedward_imaging.io.writing'"],
     "dicom": ["python -c 'import dicomweb_client, highdicom, fedward_imaging.dicom'"],
     "node": ["python -m fedward_node.trainer inspect --data north --report counts.json"],
-    "phantom": ["python -c 'import fedward_cli.phantom'"],
+    "phantom": ["python -c 'import fedward_cli.data.phantom'"],
     "cli": ["fedward data check north", "fedward plan --site north=north", "kubectl-fedward --version"],
     "all": ["fedward phantom phantom --sites 1 --size 16"],
 }

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-RELEASES = ("91788e6", "6f818f8")
+RELEASES = ("91788e6", "6f818f8", "e22cf7d8")
 FEDWARD = (sys.executable, "-c", "from fedward_cli.main import main; main()")
 ROOT = Path(__file__).resolve().parents[1]
 

@@ -1,1 +1,5 @@
 """The `fedward` command: local runs, plans, phantom data, reports."""
+
+from fedward_protocol import moved
+
+moved.install()

@@ -16,15 +16,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, TypedDict
 
-from fedward_cli import summary
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.plan import notes
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.request import Request, override
 from fedward_cli.local.run import run_local
-from fedward_cli.plan import notes
 from fedward_cli.results import REPORT, RESULT, Result, read_result, read_rounds, scores_of
 from fedward_cli.runs.folder import Folder
-from fedward_cli.view import Lines, View
+from fedward_cli.terminal import summary
+from fedward_cli.terminal.view import Lines, View
 
 __all__ = ["InputError", "Measurement", "Run", "RunFailedError", "open_run", "run"]
 

@@ -11,11 +11,11 @@ from typing import Any
 import numpy as np
 
 from fedward.splits import identifiers
-from fedward_protocol.estimates.histograms import Histogram, histograms
-from fedward_protocol.estimates.predictions import Predictions, by_class
-from fedward_protocol.estimates.roc import pooled_auc
 from fedward_protocol.plan.evaluation import AUC, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.histograms import Histogram, histograms
+from fedward_protocol.scores.estimates.predictions import Predictions, by_class
+from fedward_protocol.scores.estimates.roc import pooled_auc
 
 
 @dataclass(frozen=True)

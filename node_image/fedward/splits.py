@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from fedward.job_file import Job
-from fedward_protocol.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.reasons import Reason, RefusedError
 
 T = TypeVar("T")

@@ -8,21 +8,34 @@ import time
 import warnings
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
 from fedward.exchange import Exchange
+from fedward.job_file import Job
 from fedward.models import Model
 from fedward.scores import Scores
 from fedward.splits import is_external
 from fedward_protocol.plan import MOST_METRICS, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 
-if TYPE_CHECKING:
-    from fedward.client import Federation
-
-
 Metric: TypeAlias = float | tuple[float, int]
 """A mean over the site's validation cases, or the sum over cases and their number."""
+
+
+class _Connection(Protocol):
+    """What a task uses of the `Federation` that it came from."""
+
+    validation_cases: int
+    test_cases: int | None
+    _job: Job
+    _is_main: bool
+    _metric_names: dict[str, str]
+    _used_patients: set[str]
+    _test_patients: set[str]
+
+    def _send(self, **message: Any) -> None: ...
+
+    def _is_stopped(self, number: int) -> bool: ...
 
 
 class Task:
@@ -40,7 +53,7 @@ class Task:
         seed: for this site's random numbers in this round; the same after a restart.
     """
 
-    def __init__(self, federation: Federation, fields: Mapping[str, Any]) -> None:
+    def __init__(self, federation: _Connection, fields: Mapping[str, Any]) -> None:
         self._federation, self._job = federation, federation._job
         self._number: int = fields["number"]
         self._exchange = Exchange(self._job, fields)

@@ -10,7 +10,7 @@ from typing import Any
 
 import torch
 
-from fedward_imaging.device import half_precision
+from fedward_imaging.training.device import half_precision
 
 
 def examine() -> dict[str, Any]:

@@ -9,7 +9,7 @@ from functools import partial
 
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, negotiate, peer_identity, to_message
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.calls import Context, count_refusal, refusing

@@ -9,8 +9,8 @@ from typing import cast
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.shown_metrics import IN_A_STATUS, most_important
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.connections import Connections

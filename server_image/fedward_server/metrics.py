@@ -19,7 +19,7 @@ from prometheus_client.registry import Collector
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
-from fedward_protocol.shown_metrics import IN_A_SCRAPE, most_important
+from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
 from fedward_server.messages import site_state

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from fedward_protocol.estimates.roc import pooled_auc
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.roc import pooled_auc
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from tests.process.toy_federation import SITES, federate
 
-from fedward_cli.view import View
+from fedward_cli.terminal.view import View
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
 

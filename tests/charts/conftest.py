@@ -1,5 +1,5 @@
 import pytest
-from tests.charts.helm import MISSING, helm
+from hack.federation.helm import MISSING, helm
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from tests.charts.helm import Manifest, pod_templates, render
+from hack.federation.helm import Manifest, pod_templates, render
 
 from fedward_operator.api.job import FederatedJobSpec, SiteJobSpec, Tracking
 from fedward_operator.api.policy import SitePolicySpec

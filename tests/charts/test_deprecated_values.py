@@ -5,8 +5,8 @@ from itertools import pairwise
 
 import pytest
 import yaml
+from hack.federation.helm import CHARTS, VALUES, HelmError, of_kind, render, run
 from tests import releases
-from tests.charts.helm import CHARTS, VALUES, HelmError, of_kind, render, run
 
 pytestmark = pytest.mark.charts
 

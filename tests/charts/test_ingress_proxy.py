@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from hack.federation.helm import of_kind, render
 from hack.kube.control_plane import free_ports, listens
 from hack.kube.waiting import wait_until
-from tests.charts.helm import of_kind, render
 
 MODULES = Path("/etc/nginx/modules-enabled/50-mod-stream.conf")
 

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from hack.federation.helm import CHARTS, Manifest, of_kind, pod_templates, render, tool
 from tests.charts import jobs
-from tests.charts.helm import CHARTS, Manifest, of_kind, pod_templates, render, tool
 
 MISSING = "no cyclonus: run `make kube`, or put it on the PATH"
 pytestmark = [pytest.mark.charts, pytest.mark.skipif(tool("cyclonus") is None, reason=MISSING)]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 
 import pytest
+from hack.federation.helm import CHARTS, Manifest, cases, of_kind, pod_templates, render
 from tests.charts import jobs
-from tests.charts.helm import CHARTS, Manifest, cases, of_kind, pod_templates, render
 
 from fedward_node.gateway import main as gateway
 from fedward_operator import main as operator

@@ -6,7 +6,7 @@ import json
 from typing import Any
 
 import pytest
-from tests.charts.helm import CHARTS, VALUES, HelmError, cases, of_kind, render, run
+from hack.federation.helm import CHARTS, VALUES, HelmError, cases, of_kind, render, run
 
 pytestmark = pytest.mark.charts
 

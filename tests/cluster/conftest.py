@@ -8,11 +8,11 @@ import itertools
 import sys
 
 import pytest
+from hack.federation.commands import run_kubectl
+from hack.federation.operators import POLICY, ROOT, Federation, jobs
 from hack.kube.build import MISSING, binaries
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests.cluster.commands import run_kubectl
-from tests.cluster.operators import POLICY, ROOT, Federation, jobs
 
 _numbers = itertools.count()
 

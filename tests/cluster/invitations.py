@@ -9,9 +9,9 @@ import urllib.request
 
 import yaml
 from cryptography import x509
+from hack.federation.commands import fedward
+from hack.federation.operators import FEDERATION, POLICY, names
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import fedward
-from tests.cluster.operators import FEDERATION, POLICY, names
 
 from fedward_protocol import pki
 from fedward_protocol.pki import Identity, gateway_name

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import pytest
 from cryptography import x509
+from hack.federation.operators import FEDERATION, make_secret, read_secret
 from hack.kube.waiting import wait_until
 from tests.cluster.invitations import Invitation
-from tests.cluster.operators import FEDERATION, make_secret, read_secret
 
 from fedward_protocol.pki import Authority
 

@@ -3,14 +3,14 @@
 import json
 
 import pytest
+from hack.federation.operators import GROUP, POLICY, container, names, set_status, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.operators import GROUP, POLICY, container, names, set_status, the_pod
 from tests.cluster.test_inspections import policy_of, status_of
 from tests.unit.operator.made_up_statistics import statistics
 
 from fedward_operator.conditions import find
-from fedward_protocol.inspection import Inspection, Report
-from fedward_protocol.statistics import Statistics
+from fedward_protocol.datasets.inspection import Inspection, Report
+from fedward_protocol.datasets.statistics import Statistics
 
 pytestmark = pytest.mark.cluster
 

@@ -11,12 +11,8 @@ from typing import Any
 
 import pytest
 import yaml
-from hack.kube.build import MONITORING, cache
-from hack.kube.control_plane import ControlPlane
-from hack.kube.waiting import wait_until
-from tests import releases
-from tests.charts import jobs
-from tests.charts.helm import (
+from hack.federation.commands import run_kubectl
+from hack.federation.helm import (
     CHARTS,
     MISSING,
     ROOT,
@@ -30,9 +26,13 @@ from tests.charts.helm import (
     render,
     run,
 )
-from tests.cluster.commands import run_kubectl
+from hack.federation.operators import GROUP, make, names, resource
+from hack.kube.build import MONITORING, cache
+from hack.kube.control_plane import ControlPlane
+from hack.kube.waiting import wait_until
+from tests import releases
+from tests.charts import jobs
 from tests.cluster.conftest import control_plane
-from tests.cluster.operators import GROUP, make, names, resource
 
 from fedward_operator.pods import explain_refusal
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from tests.cluster.commands import run_kubectl
+from hack.federation.commands import run_kubectl
 
 from fedward_operator.api.job import FederatedJobSpec
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 import yaml
+from hack.federation.commands import fedward, run_kubectl
+from hack.federation.operators import read_secret
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import fedward, run_kubectl
 from tests.cluster.invitations import Invitation
-from tests.cluster.operators import read_secret
 
 pytestmark = pytest.mark.cluster
 

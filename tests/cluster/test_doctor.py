@@ -8,10 +8,10 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from hack.federation.commands import fedward, kubectl_of
+from hack.federation.helm import CHARTS, MISSING, VALUES, helm, render, run
+from hack.federation.operators import GROUP, ROOT, end_pod, grant, make, names, resource, the_pod
 from hack.kube.waiting import wait_until
-from tests.charts.helm import CHARTS, MISSING, VALUES, helm, render, run
-from tests.cluster.commands import fedward, kubectl_of
-from tests.cluster.operators import GROUP, ROOT, end_pod, grant, make, names, resource, the_pod
 
 from fedward_cli.cluster.gpu_check import check_gpu
 

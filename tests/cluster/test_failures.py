@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from hack.federation.operators import GROUP, POLICY, container, end_pod, jobs, make, resource, set_status, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.operators import GROUP, POLICY, container, end_pod, jobs, make, resource, set_status, the_pod
 
 from fedward_protocol.reasons import Reason, describe
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 
 import pytest
+from hack.federation.operators import GROUP, POLICY, end_pod, make, the_pod
 from hack.kube.nodes import GPU, node
 from hack.kube.waiting import wait_until
-from tests.cluster.operators import GROUP, POLICY, end_pod, make, the_pod
 
 pytestmark = pytest.mark.cluster
 

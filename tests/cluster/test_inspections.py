@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
+from hack.federation.commands import run_kubectl
+from hack.federation.operators import GROUP, POLICY, end_pod, jobs, names, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import run_kubectl
-from tests.cluster.operators import GROUP, POLICY, end_pod, jobs, names, the_pod
 
 pytestmark = pytest.mark.cluster
 

@@ -8,9 +8,9 @@ import subprocess
 import threading
 
 import pytest
+from hack.federation.commands import FEDWARD, environment, fedward, run_kubectl
+from hack.federation.operators import ROOT
 from hack.kube.waiting import PATIENCE_S
-from tests.cluster.commands import FEDWARD, environment, fedward, run_kubectl
-from tests.cluster.operators import ROOT
 
 from fedward_cli.cluster.fetch import reader_pod
 from fedward_operator.pods import restricted_container, restricted_pod

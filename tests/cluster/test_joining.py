@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from cryptography import x509
+from hack.federation.commands import fedward, kubectl_of
+from hack.federation.operators import FEDERATION, GROUP, names, read_secret
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import fedward, kubectl_of
 from tests.cluster.invitations import CSRS, Invitation
-from tests.cluster.operators import FEDERATION, GROUP, names, read_secret
 
 from fedward_cli.cluster import approvals
 from fedward_cli.cluster.kubectl import ClusterError

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from hack.federation.commands import run_kubectl
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import run_kubectl
 
 pytestmark = pytest.mark.cluster
 

@@ -15,9 +15,9 @@ from functools import partial
 import grpc
 import numpy as np
 import pytest
+from hack.federation.operators import FEDERATION, read_secret
 from hack.kube.control_plane import free_ports
 from hack.kube.waiting import wait_until
-from tests.cluster.operators import FEDERATION, read_secret
 
 from fedward_protocol import rpc
 from fedward_protocol.pki import Identity, aggregator_name

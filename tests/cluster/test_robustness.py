@@ -7,10 +7,10 @@ import signal
 import urllib.error
 
 import pytest
+from hack.federation.commands import run_kubectl
+from hack.federation.crashing import CRASHED
+from hack.federation.operators import GROUP, POLICY, Operator, end_pod, jobs, make, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import run_kubectl
-from tests.cluster.crashing import CRASHED
-from tests.cluster.operators import GROUP, POLICY, Operator, end_pod, jobs, make, names, site_jobs, the_pod
 
 from fedward_operator.main import LEADERSHIP_LOST
 

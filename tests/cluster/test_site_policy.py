@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from hack.federation.commands import fedward, run_kubectl
+from hack.federation.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.commands import fedward, run_kubectl
-from tests.cluster.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
 
 from fedward_operator.diagnosis import diagnose
 

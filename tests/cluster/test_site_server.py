@@ -7,12 +7,12 @@ import os
 import subprocess
 
 import pytest
+from hack.federation.commands import run_kubectl
+from hack.federation.helm import MISSING, ROOT, VALUES, helm
+from hack.federation.operators import end_pod, make_volume, the_pod
 from hack.kube.build import binaries
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests.charts.helm import MISSING, ROOT, VALUES, helm
-from tests.cluster.commands import run_kubectl
 from tests.cluster.conftest import control_plane
-from tests.cluster.operators import end_pod, make_volume, the_pod
 
 pytestmark = [
     pytest.mark.cluster,

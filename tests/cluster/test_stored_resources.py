@@ -3,12 +3,12 @@
 import json
 
 import pytest
+from hack.federation.commands import kubectl_of, run_kubectl
+from hack.federation.operators import POLICY, ROOT, resource
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.waiting import PATIENCE_S, wait_until
 from tests import releases
-from tests.cluster.commands import kubectl_of, run_kubectl
-from tests.cluster.operators import POLICY, ROOT, resource
 from tests.cluster.test_custom_resources import SITE_JOB, changed
 
 from fedward_cli.cluster.kubectl import ClusterError

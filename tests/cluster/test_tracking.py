@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
+from hack.federation.operators import POLICY, end_pod, names, the_pod
 from hack.kube.waiting import wait_until
-from tests.cluster.operators import POLICY, end_pod, names, the_pod
 
 pytestmark = pytest.mark.cluster
 

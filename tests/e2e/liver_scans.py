@@ -5,7 +5,7 @@ import json
 import nibabel
 import numpy as np
 import pydicom
-from tests.dicom_files import write_rtstruct, write_seg, write_series
+from hack.dicom_files import write_rtstruct, write_seg, write_series
 
 PATIENTS = 8
 SHAPE = (32, 28, 16)

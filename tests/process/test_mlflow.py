@@ -23,8 +23,8 @@ from tests.unit.cli.tracked import SITES, write_rounds
 
 from fedward_cli.results import ModelRecord, Problem, Result, write_record
 from fedward_cli.runs.folder import Folder
+from fedward_cli.terminal.view import Lines
 from fedward_cli.tracking.mlflow_run import JOB_TAG, ROUND_TAG, RunLogger, TrackingError, explain
-from fedward_cli.view import Lines
 
 pytestmark = pytest.mark.process
 

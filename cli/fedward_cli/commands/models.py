@@ -7,9 +7,9 @@ from typing import Annotated
 
 import typer
 
+from fedward_cli.commands.options import Namespace
 from fedward_cli.commands.terminal import warn
 from fedward_cli.errors import FAILED, InputError, printable
-from fedward_cli.options import Namespace
 
 SiteNamespace = Annotated[
     str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
@@ -91,8 +91,8 @@ def resend(
 
     fedward models resend liver --site north -n research | kubectl apply -f -
     """
+    from fedward_cli.jobs.yaml_text import dump_all
     from fedward_cli.models.resend import delivery_job, find_completed
-    from fedward_cli.yaml_text import dump_all
 
     job, plan = find_completed(name, namespace)
     typer.echo(dump_all([delivery_job(job, plan, site)]), nl=False)

@@ -28,7 +28,7 @@ def phantom(
     from rich.console import Console
     from rich.progress import track
 
-    from fedward_cli.phantom import SITES, TABLE_SITES, parse_size, write_sites
+    from fedward_cli.data.phantom import SITES, TABLE_SITES, parse_size, write_sites
 
     chosen = TABLE_SITES if table else SITES[:sites]
     total = sum(sum(site.training + site.validation) for site in chosen)

@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
+from fedward_cli.commands.options import Job, Namespace, is_folder
 from fedward_cli.commands.terminal import progress_view, warn
 from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED
-from fedward_cli.options import Job, Namespace, is_folder
 
 
 def register(app: typer.Typer) -> None:

@@ -8,11 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from fedward_cli.commands.terminal import progress_view, warn
-from fedward_cli.deprecated import local as deprecated
-from fedward_cli.deprecated.output import Format, Output, show
-from fedward_cli.errors import FAILED, INTERRUPTED, printable
-from fedward_cli.options import (
+from fedward_cli.commands.options import (
     Arguments,
     Effort,
     ExternalSites,
@@ -24,9 +20,13 @@ from fedward_cli.options import (
     TestFraction,
     TrainAlone,
 )
+from fedward_cli.commands.terminal import progress_view, warn
+from fedward_cli.deprecated import local as deprecated
+from fedward_cli.deprecated.output import Format, Output, show
+from fedward_cli.errors import FAILED, INTERRUPTED, printable
 
 if TYPE_CHECKING:
-    from fedward_cli.job_file import JobFile
+    from fedward_cli.jobs.job_file import JobFile
     from fedward_cli.results import Result
 
 
@@ -85,9 +85,9 @@ def run(
         _save(request.job(), save)
         return
     from fedward_cli.deprecated.metrics_page import MetricsPage
+    from fedward_cli.jobs.plan import notes
     from fedward_cli.local.numbering import run_folder
     from fedward_cli.local.run import run_local
-    from fedward_cli.plan import notes
 
     job = request.job_to_run(out)
     for note in notes(job):
@@ -116,10 +116,10 @@ def plan(
     train_alone: TrainAlone = False,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
-    from fedward_cli.automatic import configure_job
     from fedward_cli.deprecated.documents import of_plan
+    from fedward_cli.jobs.automatic import configure_job
+    from fedward_cli.jobs.plan import caveats, plan_document
     from fedward_cli.local.request import Request
-    from fedward_cli.plan import caveats, plan_document
 
     request = Request(
         source,
@@ -143,9 +143,9 @@ def plan(
 
 
 def _save(job: JobFile, file: Path) -> None:
-    from fedward_cli.automatic import configure_job
-    from fedward_cli.portability import cluster_warnings
-    from fedward_cli.saving import save_job
+    from fedward_cli.jobs.automatic import configure_job
+    from fedward_cli.jobs.portability import cluster_warnings
+    from fedward_cli.jobs.saving import save_job
 
     typer.echo(save_job(configure_job(job, warn), file))
     for warning in cluster_warnings(job):
@@ -154,7 +154,7 @@ def _save(job: JobFile, file: Path) -> None:
 
 def _summarise(result: Result, folder: Path, output: Format) -> int:
     """Print how a run ended, and return the exit code."""
-    from fedward_cli import summary
+    from fedward_cli.terminal import summary
 
     for line in summary.problems(result, folder):
         warn(line)

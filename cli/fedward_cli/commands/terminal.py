@@ -9,7 +9,7 @@ import typer
 from fedward_cli.errors import printable
 
 if TYPE_CHECKING:
-    from fedward_cli.view import View
+    from fedward_cli.terminal.view import View
 
 
 def warn(text: str) -> None:
@@ -21,7 +21,7 @@ def progress_view(*, stderr: bool = False) -> View:
     """Return a live table on a terminal, and plain lines elsewhere."""
     from rich.console import Console
 
-    from fedward_cli.view import Lines, LiveTable
+    from fedward_cli.terminal.view import Lines, LiveTable
 
     console = Console(stderr=stderr)
     return LiveTable(console) if console.is_terminal else Lines(lambda line: typer.echo(line, err=stderr))

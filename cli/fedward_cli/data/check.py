@@ -13,8 +13,8 @@ from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey, survey
-from fedward_protocol.comparison import Difference, compare_sites
-from fedward_protocol.inspection import Inspection
+from fedward_protocol.datasets.comparison import Difference, compare_sites
+from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

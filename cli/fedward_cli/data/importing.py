@@ -12,7 +12,7 @@ from fedward_cli.data.import_text import draft_text, finding_lines, import_text
 from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
-from fedward_cli.machine import cores
+from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.run import import_dicom, preview

@@ -18,7 +18,7 @@ from fedward_imaging.datasets.dataset import read_case
 from fedward_imaging.datasets.layouts import find_cases
 from fedward_imaging.survey import Survey
 from fedward_imaging.survey.slices import Colour, colour, draw_slices
-from fedward_protocol.labels import label_name
+from fedward_protocol.datasets.labels import label_name
 
 
 def write_page(path: Path, report: Report, most_cases: int) -> None:

@@ -12,8 +12,8 @@ from fedward_cli.data.split import TEST, SplitResult
 from fedward_cli.errors import visible as visible
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey
-from fedward_protocol.comparison import listed, per_axis
-from fedward_protocol.statistics import Statistics
+from fedward_protocol.datasets.comparison import listed, per_axis
+from fedward_protocol.datasets.statistics import Statistics
 
 _WIDTH = 100
 _INDENT = 12

@@ -10,10 +10,10 @@ from typing import Annotated
 
 import typer
 
+from fedward_cli.commands.options import Job, Namespace, is_folder
 from fedward_cli.deprecated.completion import SCRIPTS, Shell, candidates
 from fedward_cli.deprecated.output import Format, Output, show, show_next
 from fedward_cli.errors import printable
-from fedward_cli.options import Job, Namespace, is_folder
 
 METRICS_ADDRESS = "127.0.0.1:9464"
 ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):([0-9]{1,5})")

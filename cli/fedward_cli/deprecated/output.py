@@ -21,7 +21,7 @@ Output = Annotated[Format, typer.Option("--output", "-o", case_sensitive=False, 
 
 def show(output: Format, document: Mapping[str, Any]) -> None:
     """Print a command's only document."""
-    from fedward_cli.yaml_text import dump_all
+    from fedward_cli.jobs.yaml_text import dump_all
 
     text = json.dumps(document, indent=2, ensure_ascii=False) + "\n"
     typer.echo(text if output is Format.JSON else dump_all([json.loads(text)]), nl=False)

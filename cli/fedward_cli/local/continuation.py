@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import JobFile
+from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.results import (
     BASELINES,
     CONFIGURATION,

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
+from fedward_cli.jobs.machine import cores
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment
-from fedward_cli.machine import cores
 from fedward_cli.results import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.runs.folder import Folder
 from fedward_protocol.plan import Plan

@@ -19,8 +19,8 @@ from types import TracebackType
 from typing import IO, cast
 
 from fedward import forkserver, tensor_roles
-from fedward_cli import machine
 from fedward_cli.installation import require
+from fedward_cli.jobs import machine
 from fedward_cli.local import reaper
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_operator.api.job import ModelSource

@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedward_cli.automatic import sourceless_spec
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import JobFile, load_job
+from fedward_cli.jobs.automatic import sourceless_spec
+from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.new_job import SOURCELESS_NAME, parse_sites
 from fedward_cli.local.numbering import RUNS, is_run_of
-from fedward_cli.new_job import SOURCELESS_NAME, parse_sites
 
 
 @dataclass(frozen=True, slots=True)

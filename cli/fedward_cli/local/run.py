@@ -16,17 +16,18 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.automatic import configure_job
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import JobFile
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.machine import disk_shortage
+from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.tracker import check_installed, tracked
-from fedward_cli.machine import disk_shortage
-from fedward_cli.progress import of_status
 from fedward_cli.results import (
     BASELINES,
     RESULT,
@@ -43,10 +44,9 @@ from fedward_cli.runs.folder import Attempt, Folder, begin, locked
 from fedward_cli.runs.label_values import write_label_values
 from fedward_cli.runs.observe import History, observe
 from fedward_cli.runs.outcome import Ending, deliver, result_of
-from fedward_cli.site_data import survey_sites
+from fedward_cli.runs.progress import of_status
+from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
-from fedward_cli.traffic import FirstModel, noise_warning
-from fedward_cli.view import View
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe

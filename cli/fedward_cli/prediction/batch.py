@@ -19,11 +19,11 @@ from fedward_cli.prediction.output import Output, first_file
 from fedward_imaging.datasets.layouts import Case, wanted_channels
 from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
 from fedward_imaging.dicom.seg_writing import Algorithm
-from fedward_imaging.lean_import import without_optional_packages
+from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
 
 if TYPE_CHECKING:
-    from fedward_imaging.prediction.predictor import Predictor
+    from fedward_imaging.segmentation.prediction.predictor import Predictor
 
 
 def predict_all(
@@ -81,7 +81,7 @@ def _find_cases(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
 def _load(model: TrainedModel, labels: Labels) -> Predictor:
     # torch takes seconds to import, so the arguments are checked first.
     with without_optional_packages():
-        from fedward_imaging.prediction.predictor import Predictor
+        from fedward_imaging.segmentation.prediction.predictor import Predictor
 
     try:
         return Predictor(model.plan.model_copy(update={"data": labels.data}), model.weights, labels.values)

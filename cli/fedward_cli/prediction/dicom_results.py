@@ -22,7 +22,7 @@ from fedward_imaging.importing.channels import read_channels
 from fedward_imaging.io.grids import Grid
 
 if TYPE_CHECKING:
-    from fedward_imaging.prediction.predictor import Prediction, Predictor
+    from fedward_imaging.segmentation.prediction.predictor import Prediction, Predictor
 
 
 def identify(weights: Path) -> Algorithm:

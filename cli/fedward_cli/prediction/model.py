@@ -14,7 +14,7 @@ from fedward_cli.models.folder import SITE_MODEL, read_folder
 from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
 from fedward_cli.results import parse
 from fedward_cli.runs.folder import Folder
-from fedward_imaging.prediction.description import DESCRIPTION, Description
+from fedward_imaging.segmentation.prediction.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan
 

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.layouts import Case
 from fedward_imaging.io.writing import write_labels
 
 if TYPE_CHECKING:
-    from fedward_imaging.prediction.predictor import Prediction
+    from fedward_imaging.segmentation.prediction.predictor import Prediction
 
 _COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note")
 _SEG = ".seg.dcm"

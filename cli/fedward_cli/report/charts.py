@@ -10,8 +10,8 @@ from fedward_cli.report import data
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.results import Result, RoundRecord, Score
 from fedward_cli.results.rounds import pooled_aucs
-from fedward_protocol.estimates.intervals import Estimate
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.estimates.intervals import Estimate
 
 _MAX_COLOURED_SITES = 8
 """More sites are drawn as faint lines around the mean."""

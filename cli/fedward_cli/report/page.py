@@ -27,7 +27,7 @@ from fedward_cli.results import (
     shown_metric,
 )
 from fedward_protocol.files import write_file
-from fedward_protocol.known_metrics import by_relevance
+from fedward_protocol.scores.known_metrics import by_relevance
 
 _MOST_PLOTS = 4
 

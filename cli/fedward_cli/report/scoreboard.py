@@ -11,8 +11,8 @@ from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
 from fedward_cli.results.metrics import OF_SITES, split_name
-from fedward_protocol.known_metrics import by_relevance, is_quality
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores.known_metrics import by_relevance, is_quality
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3

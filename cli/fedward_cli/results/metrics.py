@@ -9,8 +9,8 @@ from fedward_cli.results.records import (
     Record,
     Value,
 )
-from fedward_protocol.known_metrics import by_relevance
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores.known_metrics import by_relevance
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
 """Ends the name of a mean of AUCs."""

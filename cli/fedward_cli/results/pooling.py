@@ -11,11 +11,11 @@ from typing import Any
 from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
 from fedward_cli.results.records import LARGEST
 from fedward_cli.results.scores import RocCurve, Score, Split
-from fedward_protocol.estimates import roc
-from fedward_protocol.estimates.histograms import Histogram
-from fedward_protocol.estimates.means import UNLIMITED, Moments, mean_interval
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates import roc
+from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
+from fedward_protocol.scores.summaries import Summaries
 
 _LIMITS = {"dice": (0.0, 1.0), "surface_dice": (0.0, 1.0), "accuracy": (0.0, 1.0), "hd95": (0.0, math.inf)}
 

@@ -22,7 +22,7 @@ from fedward_cli.results.records import (
     parse,
 )
 from fedward_cli.results.scores import RocCurve, Score
-from fedward_protocol.known_metrics import is_error, is_quality
+from fedward_protocol.scores.known_metrics import is_error, is_quality
 
 
 class Problem(Record):

@@ -8,10 +8,10 @@ from fedward_cli.results import SPLITS, SiteResult, Split
 from fedward_cli.results.metrics import split_name
 from fedward_cli.results.pooling import SiteEvaluation
 from fedward_cli.runs.observe import History, means
-from fedward_protocol.estimates.histograms import Histogram
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 Evaluations = dict[Split, dict[str, SiteEvaluation]]

@@ -20,7 +20,7 @@ from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan, explain_unreadable
 
 if TYPE_CHECKING:  # the tracker at a hub reads no documents
-    from fedward_cli.job_file import JobFile
+    from fedward_cli.jobs.job_file import JobFile
 
 
 class Folder:

@@ -18,7 +18,7 @@ _LabelValues = RootModel[tuple[LabelValue, ...]]
 
 def write_label_values(out: Path, data: Data, folders: Iterable[Path]) -> None:
     """Write `labels.json` from the job, or else from the first data set that has all its regions."""
-    from fedward_imaging.prediction.label_values import values_in
+    from fedward_imaging.segmentation.prediction.label_values import values_in
 
     for folder in folders:
         try:

@@ -8,7 +8,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from fedward_imaging.datasets.layouts import region_names
-from fedward_imaging.prediction.description import DESCRIPTION, describe
+from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
 from fedward_protocol.bundle import path_in_bundle

@@ -25,10 +25,10 @@ from fedward_cli.results import (
 )
 from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
-from fedward_protocol.estimates.roc import pooled_auc
 from fedward_protocol.pki import Credentials, aggregator_name
 from fedward_protocol.plan import Plan
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.roc import pooled_auc
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
 

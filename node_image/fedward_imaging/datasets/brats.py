@@ -13,8 +13,8 @@ from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume, notice_
 from fedward_imaging.datasets.files import distinct_images
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of
-from fedward_protocol.channels import channel_name
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 BRATS_CHANNELS = ("t1c", "t1n", "t2w", "t2f")

@@ -36,7 +36,7 @@ from fedward_imaging.datasets.scans import Scan, read_case, read_labels, read_sc
 from fedward_imaging.datasets.split import divide, split_cases
 from fedward_imaging.datasets.split_files import SPLIT
 from fedward_imaging.io.grids import Affine
-from fedward_protocol.inspection import Inspection, Obstacle, Problem
+from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.names import distinct_channels, normal_name
 from fedward_imaging.io.formats import ENDINGS
-from fedward_protocol.labels import label_name
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"

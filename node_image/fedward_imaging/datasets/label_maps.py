@@ -15,8 +15,8 @@ from fedward_imaging.io.alignment import align
 from fedward_imaging.io.formats import JPEG, ending_of
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file
-from fedward_protocol.labels import label_name
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 _TOLERANCE = 1e-3

@@ -16,9 +16,9 @@ from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.patients import with_patients
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.split_files import with_sides
-from fedward_protocol.channels import channel_name
-from fedward_protocol.labels import label_name
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 __all__ = [

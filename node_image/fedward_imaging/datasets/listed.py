@@ -17,7 +17,7 @@ from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.masks import with_masks
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
 _VALIDATION_KEYS = ("validation", "val", "valid")

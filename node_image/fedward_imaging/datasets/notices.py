@@ -9,7 +9,7 @@ from typing import Any
 from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.patients import patient_notices
 from fedward_imaging.datasets.split import split_cases
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 
 __all__ = ["FINDINGS", "Notice", "notices_of"]

@@ -12,7 +12,7 @@ from typing import Any
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

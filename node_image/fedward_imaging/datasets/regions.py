@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Folder, Labels
 from fedward_imaging.datasets.description import invalid
-from fedward_protocol.labels import label_name
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

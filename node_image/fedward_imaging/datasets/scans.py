@@ -17,7 +17,7 @@ from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 _LUMA = np.array([0.299, 0.587, 0.114], np.float32)

@@ -9,7 +9,7 @@ from typing import Any
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
 from fedward_imaging.datasets.patients import case_patients, group_cases
 from fedward_imaging.datasets.split_files import follow_split_json
-from fedward_protocol.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 

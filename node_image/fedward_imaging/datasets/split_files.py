@@ -13,7 +13,7 @@ from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Fol
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 SPLIT = "split.json"

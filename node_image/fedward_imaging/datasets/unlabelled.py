@@ -18,7 +18,7 @@ from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.names import plain_channel, stem_of
 from fedward_imaging.datasets.scans import Images, read_images
 from fedward_imaging.io.formats import ending_of, same_format
-from fedward_protocol.channels import channel_name
+from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 __all__ = ["Images", "find_scans", "read_images", "with_distinct_names"]

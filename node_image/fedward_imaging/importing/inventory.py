@@ -14,7 +14,7 @@ from fedward_imaging.importing.catalogue import Study
 from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules, SeriesRule, literal, modality_name
 from fedward_imaging.importing.vocabulary import as_label, is_anatomical, words_of
-from fedward_protocol.labels import label_name
+from fedward_protocol.datasets.labels import label_name
 
 
 @dataclass(slots=True)

@@ -17,8 +17,8 @@ from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import Record, State
 from fedward_imaging.importing.vocabulary import words_of
+from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file
-from fedward_protocol.labels import label_name
 
 
 def patient_of(info: SeriesInfo, rules: Rules) -> tuple[str, ...]:

@@ -16,7 +16,7 @@ from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.dicom.stacks import SELECTORS
-from fedward_protocol.labels import label_name
+from fedward_protocol.datasets.labels import label_name
 
 _NAME = re.compile(r"[^\W\d_]([\w +-]*[\w+])?")
 _MODALITIES = {"PT": "PET", "MRI": "MR", "CR": "XRAY", "DX": "XRAY"}

@@ -9,7 +9,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.io.grids import Affine, Grid, coincide, distance, scaled, turn_like
 from fedward_imaging.io.image_file import ImageFile, unreadable
-from fedward_protocol.notices import NoticeCode
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 

@@ -11,11 +11,11 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.dataset import load, read_case
 from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
-from fedward_imaging.device import prepare_device
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
 from fedward_imaging.segmentation.validation import score_segmentation
+from fedward_imaging.training.device import prepare_device
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 

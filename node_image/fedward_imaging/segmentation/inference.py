@@ -19,12 +19,12 @@ from numpy.typing import NDArray
 
 from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.datasets.layouts import region_names
-from fedward_imaging.device import half_precision
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import resample, source_box
 from fedward_imaging.segmentation.specification import is_softmax, output_names, volume_patch
+from fedward_imaging.training.device import half_precision
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import torch
 from monai.networks import nets
 
-from fedward_imaging.segmentation.layers import check_layers
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names
+from fedward_imaging.training.layers import check_layers
 from fedward_protocol.plan import Network, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors

@@ -15,13 +15,13 @@ from monai.data import DataLoader
 from monai.networks.nets import DynUNet
 
 import fedward
-from fedward_imaging.device import cpu_has_bfloat16, half_precision
 from fedward_imaging.segmentation.cases import Item
-from fedward_imaging.segmentation.checkpoint import Checkpoint
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.specification import volume_patch
 from fedward_imaging.segmentation.transforms import Crop, Crops, mirrored_axes
+from fedward_imaging.training.checkpoint import Checkpoint
+from fedward_imaging.training.device import cpu_has_bfloat16, half_precision
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 

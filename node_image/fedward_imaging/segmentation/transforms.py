@@ -12,10 +12,10 @@ from monai.data import set_track_meta
 from numpy.typing import NDArray
 from scipy.spatial.transform import Rotation
 
+from fedward_autoconfig.sides import sided_axes
 from fedward_imaging.boxes import whole
 from fedward_imaging.segmentation.cases import INSIDE, Item
 from fedward_imaging.segmentation.resampling import resample, source_box
-from fedward_protocol.configuration.sides import sided_axes
 from fedward_protocol.plan import Augmentation, Plan
 
 _KEYS = ("image", "label")

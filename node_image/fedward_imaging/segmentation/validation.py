@@ -13,9 +13,9 @@ from numpy.typing import NDArray
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.layouts import region_names
-from fedward_imaging.evaluation.scores import Mask, metric_names, score_regions
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.inference import Segmentation, predict, segment_prepared
+from fedward_imaging.segmentation.scores import Mask, metric_names, score_regions
 from fedward_protocol.plan import Plan
 
 _TEST_TOLERANCE_MM = 1.0

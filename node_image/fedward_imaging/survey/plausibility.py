@@ -9,10 +9,10 @@ import numpy as np
 
 from fedward_imaging.datasets.cases import Notice, notice_about
 from fedward_imaging.datasets.layouts import Folder, is_ct
-from fedward_imaging.measurements import Scale
-from fedward_imaging.statistics import MeasuredCase, lies_before, percentile
-from fedward_protocol.comparison import SPACING_RATIO, listed, per_axis
-from fedward_protocol.notices import NoticeCode
+from fedward_imaging.survey.measurements import Scale
+from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
+from fedward_protocol.datasets.comparison import SPACING_RATIO, listed, per_axis
+from fedward_protocol.datasets.notices import NoticeCode
 
 _NOT_HOUNSFIELD = {
     Scale.RAISED: "tissue lies near 1000 instead of 0, as if the intercept of -1024 was not applied",

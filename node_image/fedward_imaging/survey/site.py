@@ -17,15 +17,15 @@ from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
 from fedward_imaging.datasets.notices import Notice, notices_of
-from fedward_imaging.measurements import Measurement, measure
-from fedward_imaging.statistics import MeasuredCase, summarise
+from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
-from fedward_protocol.inspection import Inspection, Problem
-from fedward_protocol.labels import label_name
-from fedward_protocol.notices import NoticeCode
+from fedward_imaging.survey.statistics import MeasuredCase, summarise
+from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.statistics import Statistics
 
 _QUANTILES = 200_000
 """Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""

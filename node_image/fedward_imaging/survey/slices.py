@@ -12,7 +12,7 @@ from PIL import Image
 from scipy import ndimage
 
 from fedward_imaging.datasets.dataset import Scan
-from fedward_imaging.measurements import mask_of
+from fedward_imaging.survey.measurements import mask_of
 
 EDGE = 320
 """Pixels along the longer edge of a slice."""

@@ -8,14 +8,14 @@ from pathlib import Path
 
 from pydantic import JsonValue
 
-from fedward_protocol.estimates.histograms import Group, Histogram, protect
-from fedward_protocol.estimates.means import Moments
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import EvaluationLimits, JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.shown_metrics import most_important
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
+from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.shown_metrics import most_important
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 Report = pb.Evaluation | pb.UpdateReport

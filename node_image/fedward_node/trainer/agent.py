@@ -41,7 +41,7 @@ from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.rpc import SUPPORTED
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import TensorFile
 from fedward_protocol.wire import federation_pb2 as pb
 

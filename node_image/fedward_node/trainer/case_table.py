@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from fedward.scores import CaseScores
-from fedward_protocol.known_metrics import by_relevance, is_error
 from fedward_protocol.plan import Evaluation, metric_name
+from fedward_protocol.scores.known_metrics import by_relevance, is_error
 from fedward_protocol.spreadsheets import cell
 
 _ERROR = "label_error"

@@ -10,12 +10,12 @@ from pathlib import Path
 from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.program import Result
-from fedward_protocol.estimates.means import Moments, summarise
-from fedward_protocol.estimates.roc import auc_difference
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC, metric_name
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.means import Moments, summarise
+from fedward_protocol.scores.estimates.roc import auc_difference
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 TABLE = "cases.csv"

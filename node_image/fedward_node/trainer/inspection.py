@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.dataset import inspect
 from fedward_imaging.survey import survey
-from fedward_protocol.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, Inspection, Report
+from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, Inspection, Report
 from fedward_protocol.reasons import RefusedError
 
 

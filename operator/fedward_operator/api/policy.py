@@ -23,10 +23,10 @@ from fedward_operator.api.common import (
 )
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
-from fedward_protocol.inspection import Count, Problem
+from fedward_protocol.datasets.inspection import Count, Problem
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name
-from fedward_protocol.statistics import Statistics
 
 ImagePattern = Annotated[str, StringConstraints(pattern=r"^[-A-Za-z0-9._:/@*]{1,512}$")]
 ClockTime = Annotated[str, StringConstraints(pattern=r"^([01][0-9]|2[0-3]):[0-5][0-9]$")]

@@ -8,7 +8,7 @@ from pydantic import ConfigDict, Field
 
 from fedward_operator.api import deprecated
 from fedward_operator.api.common import ApiVersion, CamelCase, Conditions, Metadata, Resource, Timestamp
-from fedward_protocol.inspection import LONGEST_REPORT, REPORT_PARTS, Count
+from fedward_protocol.datasets.inspection import LONGEST_REPORT, REPORT_PARTS, Count
 from fedward_protocol.plan import Name
 
 Warnings = Annotated[dict[CamelCase, Count], Field(max_length=64)]

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from fedward_autoconfig import Choice
 from fedward_operator import conditions, naming
 from fedward_operator.api.common import API_VERSION, Metadata
 from fedward_operator.api.job import (
@@ -26,7 +27,6 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
-from fedward_protocol.configuration import Choice
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
 

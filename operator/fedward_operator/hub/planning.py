@@ -9,11 +9,12 @@ from difflib import get_close_matches
 
 from pydantic import ValidationError
 
+from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
 from fedward_operator.hub import evaluation_rules
 from fedward_protocol.bundle import MOST_NBYTES
-from fedward_protocol.configuration import Choice, ConfigurationError, configure
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
     Bundle,
     Evaluation,
@@ -27,7 +28,6 @@ from fedward_protocol.plan import (
     secure_quorum,
 )
 from fedward_protocol.plan.evaluation import training_sites
-from fedward_protocol.statistics import Statistics
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""

@@ -10,10 +10,10 @@ from pydantic import TypeAdapter, ValidationError
 from fedward_operator.api.site import PublishedDataset
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
-from fedward_protocol.comparison import compare_sites
-from fedward_protocol.inspection import show_counts, unpack_statistics
-from fedward_protocol.notices import NoticeCode
-from fedward_protocol.statistics import Statistics
+from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import Statistics
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _UNREADABLE = "this hub cannot read the statistics, so upgrade it"

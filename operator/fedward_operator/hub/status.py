@@ -27,7 +27,7 @@ from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.plan.evaluation import name_of_mean, training_sites
 from fedward_protocol.reasons import Reason, describe
-from fedward_protocol.shown_metrics import IN_A_STATUS, most_important
+from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.wire import federation_pb2 as pb
 
 _UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")

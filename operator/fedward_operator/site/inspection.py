@@ -23,7 +23,7 @@ from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.sharing import shared_of
 from fedward_operator.site.views import PolicyView, SiteJobView
-from fedward_protocol.inspection import Inspection, Report, show_counts
+from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
 
 _log = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from fedward_operator.pods import TMP, failure_policy, mount, restricted_contain
 from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.views import PolicyView, SiteJobView
-from fedward_protocol.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
+from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.plan import JobIdentity, Plan
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec
 from fedward_operator.api.site import PublishedDataset
-from fedward_protocol.inspection import pack_statistics
+from fedward_protocol.datasets.inspection import pack_statistics
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:

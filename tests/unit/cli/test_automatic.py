@@ -3,12 +3,12 @@
 import pytest
 from tests.unit.cli.scans import LABELS, write_site
 
-from fedward_cli.automatic import configure_job, sourceless_spec
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import load_job
-from fedward_cli.plan import notes
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.plan import notes
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.runs.folder import Folder, begin
-from fedward_cli.site_data import survey_sites
 from fedward_protocol.plan import Training
 
 

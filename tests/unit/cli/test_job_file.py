@@ -7,10 +7,10 @@ import pytest
 import yaml
 from tests.unit.cli.scans import write_site
 
-from fedward_cli.automatic import configure_job
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import load_job
-from fedward_cli.new_job import parse_sites
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.new_job import parse_sites
 
 MANIFESTS = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
 EXAMPLES = [path for path in MANIFESTS if path.name != "import-job.yaml"]

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fedward_cli.errors import InputError
-from fedward_cli.job_file import load_job
+from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Ports
 from fedward_cli.results import METRICS, ROUNDS, read_closed, read_rounds

@@ -5,11 +5,11 @@ import shutil
 
 import pytest
 
+from fedward_cli.jobs.machine import Gpu, cores, disk_shortage, share_gpus
 from fedward_cli.local.processes import Addresses, Commands
-from fedward_cli.machine import Gpu, cores, disk_shortage, share_gpus
-from fedward_cli.progress import Progress, SiteProgress
 from fedward_cli.runs.folder import Folder, begin
-from fedward_cli.view import Lines
+from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.terminal.view import Lines
 
 
 def test_sites_take_turns_on_the_allowed_gpus():

@@ -7,8 +7,8 @@ import nibabel
 import numpy as np
 import pytest
 
+from fedward_cli.data.phantom import ENHANCING, SITES, write_sites
 from fedward_cli.errors import InputError
-from fedward_cli.phantom import ENHANCING, SITES, write_sites
 from fedward_imaging.datasets.dataset import load
 from fedward_protocol.plan import Data
 

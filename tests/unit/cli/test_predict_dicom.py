@@ -8,8 +8,8 @@ from pathlib import Path
 import highdicom
 import numpy as np
 import pytest
+from hack.dicom_files import write_series
 from PIL import Image
-from tests.dicom_files import write_series
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.trained_models import predict, table, voxels
 from tests.unit.imaging.dicom.reading import OBLIQUE

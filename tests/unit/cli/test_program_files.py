@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from fedward_cli.job_file import load_job
-from fedward_cli.portability import TRAINER_MODULES
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.portability import TRAINER_MODULES
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAM = b"import fedward\nfedward.connect({})\n"

@@ -12,9 +12,9 @@ from tests.unit.cli.jobs import UNKNOWN, Kubectl, condition, forbidden, job, sit
 
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.cluster.watch import follow_job, of_job
-from fedward_cli.job_file import JobFile
-from fedward_cli.progress import SiteProgress, of_status
-from fedward_cli.view import Lines, LiveTable
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.runs.progress import SiteProgress, of_status
+from fedward_cli.terminal.view import Lines, LiveTable
 from fedward_protocol.wire import federation_pb2 as pb
 
 

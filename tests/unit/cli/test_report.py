@@ -12,7 +12,7 @@ from tests.unit.cli import runs
 from fedward_cli.report import write_report
 from fedward_cli.report.data import columns, compare, curves, mean_curve
 from fedward_cli.results import BASELINES, Mean, Network, Problem, Release, SiteResult, write_record
-from fedward_cli.summary import achievements
+from fedward_cli.terminal.summary import achievements
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"
 

@@ -13,7 +13,6 @@ from typer.testing import CliRunner
 
 from fedward_cli.errors import InputError
 from fedward_cli.main import app
-from fedward_cli.progress import of_status
 from fedward_cli.report.comparison import Comparison, compare_runs
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
@@ -21,12 +20,13 @@ from fedward_cli.report.table import UNKNOWN
 from fedward_cli.results import read_result, read_rounds, shown_metric
 from fedward_cli.runs.folder import Folder
 from fedward_cli.runs.outcome import Ending, write_ended_job
-from fedward_cli.summary import achievements, problems
+from fedward_cli.runs.progress import of_status
+from fedward_cli.terminal.summary import achievements, problems
 from fedward_cli.tracking.points import delivered_points, points_of
-from fedward_protocol.estimates.histograms import histograms, protect
-from fedward_protocol.estimates.means import summarise
 from fedward_protocol.plan import Plan
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.histograms import histograms, protect
+from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 MODEL = pb.ModelRef(round=1, digest=b"\1" * 32)

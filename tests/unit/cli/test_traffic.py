@@ -6,7 +6,7 @@ from tests.process.toy_federation import documents
 
 from fedward import tensor_roles
 from fedward.models import arrays_of
-from fedward_cli.traffic import FirstModel, traffic
+from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_protocol.tensors import Layout, TensorSpec, write_tensors
 
 NOISE = "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 1}]"

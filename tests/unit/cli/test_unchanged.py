@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedward_cli.progress import of_status
+from fedward_cli.runs.progress import of_status
 from fedward_cli.runs.unchanged import of_delivery
 from fedward_protocol.wire import federation_pb2 as pb
 

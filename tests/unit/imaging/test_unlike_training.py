@@ -2,7 +2,7 @@ import numpy as np
 import pytest
 from tests.unit.protocol.configuration.factories import plan_for, site
 
-from fedward_imaging.prediction.plausibility import unlike_training
+from fedward_imaging.segmentation.prediction.plausibility import unlike_training
 
 
 @pytest.mark.parametrize(("step", "warnings"), [(1, 0), (0.001, 1), (1000, 1)])

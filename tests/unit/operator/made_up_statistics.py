@@ -2,7 +2,7 @@
 
 import hashlib
 
-from fedward_protocol.statistics import Statistics
+from fedward_protocol.datasets.statistics import Statistics
 
 
 def statistics(labels=2, digits=8, **changes):

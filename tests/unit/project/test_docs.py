@@ -8,7 +8,7 @@ import pytest
 import yaml
 
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_protocol.inspection import Obstacle, Problem
+from fedward_protocol.datasets.inspection import Obstacle, Problem
 from fedward_protocol.reasons import Reason
 from fedward_server.state import Phase
 

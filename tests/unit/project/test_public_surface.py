@@ -125,9 +125,11 @@ def accepts(signature, released):
 
 
 @pytest.mark.torch
-def test_every_public_name_of_every_module_can_still_be_used():
+@pytest.mark.filterwarnings("ignore:.* has moved; import:DeprecationWarning")
+@pytest.mark.parametrize("release", RELEASES[1:])
+def test_every_public_name_of_every_module_can_still_be_used(release):
     """Includes the `fedward` module. 91788e6 had no such module, and its internal ones are not restored."""
-    tree = releases.unpacked("6f818f8")
+    tree = releases.unpacked(release)
     sources = [path for path in sorted(tree.glob("*/fedward*/**/*.py")) if path.stem != "__main__"]
     assert tree / "node_image/fedward/__init__.py" in sources
     broken = []
@@ -140,3 +142,28 @@ def test_every_public_name_of_every_module_can_still_be_used():
         else:
             broken += broken_names(ast.parse(source.read_text()), module, name)
     assert not broken, "\n".join(broken)
+
+
+@pytest.mark.parametrize(
+    ("statement", "released", "current"),
+    [
+        ("import fedward_cli.yaml_text as found", "fedward_cli.yaml_text", "fedward_cli.jobs.yaml_text"),
+        ("from fedward_protocol import labels as found", "fedward_protocol.labels", "fedward_protocol.datasets.labels"),
+        (
+            "import fedward_protocol.configuration.draft as found",
+            "fedward_protocol.configuration.draft",
+            "fedward_autoconfig.draft",
+        ),
+    ],
+)
+def test_a_moved_module_is_the_same_object_and_warns_where_it_is_imported(statement, released, current):
+    code = f"{statement}\nimport {current} as today\nassert found is today"
+    ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stderr
+    assert f"<string>:1: DeprecationWarning: {released} has moved; import {current}\n" in ran.stderr
+
+
+def test_a_module_that_a_moved_package_never_had_is_not_found():
+    code = "import fedward_protocol.estimates.absent"
+    ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+    assert "No module named 'fedward_protocol.estimates.absent'" in ran.stderr

@@ -11,9 +11,9 @@ from scipy import stats
 from scipy.special import expit, ndtr, softmax
 from sklearn.metrics import auc, recall_score, roc_auc_score
 
-from fedward_protocol.estimates import roc
-from fedward_protocol.estimates.histograms import MOST_CELLS, Cell, Group, Histogram, histograms, protect
-from fedward_protocol.estimates.means import Moments, mean_interval, summarise
+from fedward_protocol.scores.estimates import roc
+from fedward_protocol.scores.estimates.histograms import MOST_CELLS, Cell, Group, Histogram, histograms, protect
+from fedward_protocol.scores.estimates.means import Moments, mean_interval, summarise
 
 
 @pytest.fixture

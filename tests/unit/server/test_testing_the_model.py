@@ -3,9 +3,9 @@
 import pytest
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
-from fedward_protocol.estimates.histograms import histograms
 from fedward_protocol.plan import Data, Evaluation, Model
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.histograms import histograms
+from fedward_protocol.scores.summaries import Summaries
 from fedward_server import events
 from fedward_server.decide import Wait, decide
 from fedward_server.messages import instruction_for

@@ -35,7 +35,7 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 import fedward
-from fedward_imaging.device import prepare_device
+from fedward_imaging.training.device import prepare_device
 from fedward_protocol.bundle import is_case_list, path_in_bundle
 from fedward_protocol.plan import metric_name, seed_of
 from fedward_protocol.reasons import Reason, RefusedError

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 import numpy as np
 import torch
 
-from fedward_imaging.segmentation.layers import check_layers as check_layers
+from fedward_imaging.training.layers import check_layers as check_layers
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
 

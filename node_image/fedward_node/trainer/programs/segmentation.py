@@ -10,23 +10,23 @@ import torch
 
 import fedward
 from fedward.scores import CaseScores
-from fedward_imaging.allocation import reuse_freed_memory
 from fedward_imaging.datasets.cases import TEST, VALIDATION
 from fedward_imaging.datasets.dataset import patients_of
-from fedward_imaging.device import prepare_device
-from fedward_imaging.lean_import import without_optional_packages
+from fedward_imaging.training.allocation import reuse_freed_memory
+from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol.plan import Plan, seed_of
 
 with without_optional_packages():
     from fedward_imaging.segmentation.cases import Item, load_cases
-    from fedward_imaging.segmentation.checkpoint import Checkpoint
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict
     from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train
     from fedward_imaging.segmentation.transforms import Examples
     from fedward_imaging.segmentation.validation import compare, evaluate, score_cases
+    from fedward_imaging.training.checkpoint import Checkpoint
 
 __all__ = [
     "Checkpoint",

@@ -1,7 +1,7 @@
 """Small exports, and the data set as training reads it."""
 
 import numpy as np
-from tests.dicom_files import write_rtstruct, write_series
+from hack.dicom_files import write_rtstruct, write_series
 
 from fedward_imaging.datasets.dataset import find_cases, read_case
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import nibabel
 import numpy as np
 import pytest
-from tests.dicom_files import save, write_rtstruct, write_seg, write_series
+from hack.dicom_files import save, write_rtstruct, write_seg, write_series
 from tests.unit.cli.importing.exports import (
     AFFINE,
     BESIDE,

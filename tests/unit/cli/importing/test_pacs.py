@@ -14,7 +14,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from tests.dicom_files import write_seg
+from hack.dicom_files import write_seg
 from tests.unit.cli.importing.exports import INSIDE, LIVER, assert_labels, contents, write_study
 
 from fedward_cli.data.pacs_files import read_studies

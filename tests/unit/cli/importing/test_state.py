@@ -12,7 +12,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.dicom_files import save, write_rtstruct
+from hack.dicom_files import save, write_rtstruct
 from tests.unit.cli.importing.exports import BESIDE, INSIDE, LIVER, RULES, assert_labels, contents, write_study
 
 from fedward_imaging.datasets.dataset import find_cases

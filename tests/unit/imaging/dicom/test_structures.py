@@ -7,7 +7,7 @@ from pathlib import Path
 import highdicom
 import numpy as np
 import pytest
-from tests.dicom_files import save, write_rtstruct, write_seg, write_series
+from hack.dicom_files import save, write_rtstruct, write_seg, write_series
 from tests.unit.imaging.dicom.reading import OBLIQUE, stack_in, structures_in
 
 from fedward_imaging.dicom import seg_writing

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from hack.dicom_files import item, save, write_series
 from pydicom import uid
-from tests.dicom_files import item, save, write_series
 from tests.unit.imaging.dicom.reading import OBLIQUE, series_in, stack_in, volume_in
 
 from fedward_imaging.dicom.errors import DicomError

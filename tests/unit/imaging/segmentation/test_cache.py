@@ -3,7 +3,7 @@ import shutil
 import numpy as np
 import pytest
 
-from fedward_imaging.segmentation.cache import LIMIT, Cache
+from fedward_imaging.training.cache import LIMIT, Cache
 
 
 @pytest.mark.parametrize("limit", ["", "0", "6000"])

@@ -2,7 +2,7 @@ import numpy as np
 import pytest
 from tests.unit.imaging.segmentation.factories import a_plan, constant_network, two_organs, write_dataset
 
-from fedward_imaging.evaluation.scores import dice, hd95, score, score_regions
+from fedward_imaging.segmentation.scores import dice, hd95, score, score_regions
 
 ORGAN = two_organs() == 1
 NOTHING = np.zeros_like(ORGAN)

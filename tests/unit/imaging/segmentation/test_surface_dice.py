@@ -6,9 +6,9 @@ import torch
 from monai.metrics import compute_surface_dice
 from scipy.ndimage import gaussian_filter
 
-from fedward_imaging.evaluation.scores import metric_names, score_regions, surface_dice
+from fedward_imaging.segmentation.scores import metric_names, score_regions, surface_dice
 from fedward_protocol.plan import needed_metrics
-from fedward_protocol.shown_metrics import most_important
+from fedward_protocol.scores.shown_metrics import most_important
 
 
 @pytest.mark.filterwarnings("ignore::FutureWarning")

@@ -10,10 +10,10 @@ import pytest
 from tests.unit.imaging.survey.sites import NAMES, brats, liver, masks, site
 
 from fedward_imaging.datasets.dataset import inspect
-from fedward_imaging.measurements import scale_of
 from fedward_imaging.survey import survey
-from fedward_protocol.comparison import compare_sites
-from fedward_protocol.notices import NoticeCode
+from fedward_imaging.survey.measurements import scale_of
+from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.notices import NoticeCode
 
 REAL = Path(os.environ.get("FEDWARD_TEST_DATA", ""))
 needs_real_data = pytest.mark.skipif("FEDWARD_TEST_DATA" not in os.environ, reason="set FEDWARD_TEST_DATA")

@@ -4,12 +4,12 @@ import numpy as np
 import pytest
 from tests.unit.node.factories import SITE, refusal_of
 
-from fedward_protocol.estimates.histograms import Histogram, histograms
-from fedward_protocol.estimates.means import Moments, summarise
 from fedward_protocol.job_token import EvaluationLimits
 from fedward_protocol.plan import Data, Evaluation
 from fedward_protocol.reasons import Reason
-from fedward_protocol.summaries import Summaries
+from fedward_protocol.scores.estimates.histograms import Histogram, histograms
+from fedward_protocol.scores.estimates.means import Moments, summarise
+from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
 MEANS = {name: pb.MeanMetric(sum=3, count=6) for name in ("auc", "dice", "hd95")}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from fedward_imaging.device import allocated_gpu, thread_count
+from fedward_imaging.training.device import allocated_gpu, thread_count
 from fedward_node.trainer.agent import WINDOW_S, Throughput
 from fedward_node.trainer.main import _parser
 from fedward_protocol.plan import seed_of
@@ -41,7 +41,7 @@ def test_an_allocated_gpu_is_detected(environment, files, allocated):
 def test_a_gpu_that_pytorch_does_not_find_is_an_error_in_the_log(monkeypatch, caplog):
     import torch
 
-    from fedward_imaging.device import prepare_device
+    from fedward_imaging.training.device import prepare_device
 
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
     monkeypatch.setenv("NVIDIA_VISIBLE_DEVICES", "GPU-42")

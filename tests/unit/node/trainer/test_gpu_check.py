@@ -50,7 +50,7 @@ def test_the_convolution_passes_on_a_working_device():
 def test_bfloat16_is_for_ampere_and_later(major, expected, monkeypatch):
     import torch
 
-    from fedward_imaging.device import half_precision
+    from fedward_imaging.training.device import half_precision
 
     monkeypatch.setattr(
         torch.cuda, "is_bf16_supported", lambda including_emulation=True: including_emulation or major > 7

@@ -6,7 +6,7 @@ import pytest
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
-from fedward_imaging.evaluation.scores import MISSED_MM, dice, hd95, score
+from fedward_imaging.segmentation.scores import MISSED_MM, dice, hd95, score
 from fedward_node.trainer.main import main
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors

@@ -13,7 +13,7 @@ from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
 from fedward_operator.hub.reconciler import HubReconciler
 from fedward_operator.kube import kinds
-from fedward_protocol.inspection import pack_statistics
+from fedward_protocol.datasets.inspection import pack_statistics
 
 VERSIONS = itertools.count(1)
 SETTINGS = HubSettings("fed.example.org", "hub.example:443", "example.org/aggregator:1", "example.org/trainer:1")

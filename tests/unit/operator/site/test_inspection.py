@@ -14,7 +14,7 @@ from fedward_operator.kube.kinds import SITE_POLICY
 from fedward_operator.pods import JobView, view_pod
 from fedward_operator.site.inspection import ObservedDatasets, PolicyReconciler, basis_of, datasets_condition, decide
 from fedward_operator.site.membership import offer_of
-from fedward_protocol.inspection import Inspection, Obstacle, Problem
+from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 
 BRATS = Dataset.model_validate({"name": "brats", "volume": VOLUME})
 BASIS = basis_of(BRATS, "")

@@ -14,7 +14,7 @@ from fedward_operator.site import resources
 from fedward_operator.site.inspection import PolicyReconciler, basis_of
 from fedward_operator.site.sharing import shared_of
 from fedward_operator.site.views import view_inspection_pod, view_policy
-from fedward_protocol.inspection import Inspection, Report
+from fedward_protocol.datasets.inspection import Inspection, Report
 
 COUNTS = Inspection(cases=120, labelled=118, complete=115)
 

@@ -1,9 +1,9 @@
 """Statistics of made-up sites, and plans from them."""
 
+from fedward_autoconfig import configure
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import resolve
-from fedward_protocol.configuration import configure
-from fedward_protocol.statistics import ChannelStatistics, LabelStatistics, Statistics
+from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
 
 
 def channel(name="mri", **changes):

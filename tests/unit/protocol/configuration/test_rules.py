@@ -12,9 +12,9 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from tests.unit.protocol.configuration.factories import channel, job_spec, named, plan_for, site
 
-from fedward_protocol.configuration import ConfigurationError, configure
-from fedward_protocol.configuration.sides import sided_axes
-from fedward_protocol.statistics import LabelStatistics
+from fedward_autoconfig import ConfigurationError, configure
+from fedward_autoconfig.sides import sided_axes
+from fedward_protocol.datasets.statistics import LabelStatistics
 
 CT = site((512, 512, 300), (0.8, 0.8, 1.5), channels=["ct"])
 BRATS = site(format="brats2021", labels=["core", "oedema", LabelStatistics(name="enhancing", value=4)])
@@ -39,7 +39,7 @@ def test_the_result_is_explicit_and_independent_of_the_order_of_sites(effort):
 
 
 def test_the_rules_need_no_numpy():
-    code = "import sys, fedward_protocol.configuration; assert 'numpy' not in sys.modules"
+    code = "import sys, fedward_autoconfig; assert 'numpy' not in sys.modules"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 

@@ -1,0 +1,1 @@
+"""Build, read, check and save the FederatedJob of a command."""

@@ -1,0 +1,116 @@
+"""Complete a job with `model.auto` from the data on this machine, or from the run that it resumes."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pydantic import ValidationError
+
+from fedward_cli.errors import InputError, damaged
+from fedward_cli.jobs import machine
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.new_job import plain_spec
+from fedward_cli.jobs.site_data import SiteData, survey_sites
+from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
+from fedward_cli.runs.folder import Folder
+from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_operator.hub.planning import UnresolvableError, configured
+
+_NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
+"""These may change between the attempts of a run."""
+_DEFAULT_MEMORY_MIB = 8192
+
+
+def sourceless_spec(out: Path | None = None) -> dict[str, Any]:
+    """Return the spec of a run without a source: automatic, unless `out` has a run that was begun without that."""
+    if out is not None and Folder(out).plan.exists() and read_configuration(out) is None:
+        data = Folder(out).read_plan().data
+        return plain_spec(data.model_dump(mode="json", include={"modalities", "regions"}, exclude_none=True))
+    return {"model": {"auto": {}}, "data": {"dataset": "data"}}
+
+
+def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = None) -> JobFile:
+    """Replace `model.auto` by explicit fields. Other jobs, and those without local data, stay as they are.
+
+    Args:
+        job: the job as the user gave it.
+        say: called with progress messages.
+        out: the run's folder. If this job was begun there, its choices stay, even where data or machine have changed.
+
+    Raises:
+        InputError: a site has no usable data, or the sites do not fit each other or the job.
+    """
+    if job.job.spec.model.auto is None or not job.policies:
+        return job
+    if out and (resumed := with_stored_choices(job, out)):
+        return resumed
+    given = _planned_fields(job.job)
+    found = survey_sites(job, say)
+    for site, folder in job.data_folders().items():
+        if site not in found.statistics:
+            causes = (str(each) for each in found.findings if each.warning.sites == (site,))
+            raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    try:
+        limited = _within_gpu_memory(job.job, len(found.statistics))
+        explicit, choices = configured(limited, found.statistics, has_gpu=bool(machine.gpus()))
+    except UnresolvableError as error:
+        raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
+    recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
+    return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+
+
+def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
+    """Complete an automatic job that was begun in `out`, perhaps with fewer rounds; None for any other job.
+
+    Raises:
+        InputError: the stored choices are damaged.
+    """
+    stored = read_configuration(out) if job.job.spec.model.auto and Folder(out).plan.exists() else None
+    if stored is None:
+        return None
+    given = _planned_fields(job.job)
+    count = job.job.spec.rounds.count
+    if stored.given != given and count and read_closed(out):
+        stored = Configuration(
+            given=_with_rounds(stored.given, count),
+            spec=_with_rounds(stored.spec, count),
+            choices=tuple(each for each in stored.choices if each.field != "rounds.count"),
+        )
+    try:
+        return _completed(job, stored, None) if stored.given == given else None
+    except ValidationError as error:
+        raise damaged(f"{out}/{CONFIGURATION}", error) from error
+
+
+def _with_rounds(spec: dict[str, Any], count: int) -> dict[str, Any]:
+    return spec | {"rounds": spec.get("rounds", {}) | {"count": count}}
+
+
+def _fields(job: FederatedJob) -> dict[str, Any]:
+    return job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
+
+
+def _planned_fields(job: FederatedJob) -> dict[str, Any]:
+    return {name: value for name, value in _fields(job).items() if name not in _NOT_IN_PLANS}
+
+
+def _completed(job: JobFile, configuration: Configuration, found: SiteData | None) -> JobFile:
+    spec = _fields(job.job) | configuration.spec
+    explicit = job.job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
+    documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in job.documents)
+    return replace(job, job=explicit, documents=documents, configuration=configuration, site_data=found)
+
+
+def _within_gpu_memory(job: FederatedJob, nsites: int) -> FederatedJob:
+    """Lower the default of `model.auto.memory` to a site's share of a card: local sites train at the same time."""
+    cards = machine.gpus()
+    if not cards:
+        return job
+    share_mib = min(card.nbytes for card in cards) // math.ceil(nsites / len(cards)) // 2**20
+    spec = _fields(job)
+    spec["model"]["auto"].setdefault("memory", f"{min(share_mib, _DEFAULT_MEMORY_MIB)}Mi")
+    return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})

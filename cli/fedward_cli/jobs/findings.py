@@ -1,0 +1,40 @@
+"""What a survey of a local run's sites has found."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fedward_cli.results import DataWarning
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Training
+
+_SOLVED_BY_RESAMPLING = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS)
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A warning with the names of its cases, which only the terminal shows."""
+
+    warning: DataWarning
+    cases: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        warning = self.warning
+        cases = f" ({listed(self.cases, 3)})" if self.cases else ""
+        remedy = f"\n    {warning.remedy}" if warning.remedy else ""
+        return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
+
+
+@dataclass(slots=True)
+class SiteData:
+    """The result of a survey; `statistics` lacks the sites without usable data."""
+
+    statistics: dict[str, Statistics] = field(default_factory=dict)
+    findings: list[Finding] = field(default_factory=list)
+
+    def unsolved(self, training: Training) -> list[Finding]:
+        """Return the findings that a job's settings do not deal with."""
+        solved = _SOLVED_BY_RESAMPLING if training.spacing else ()
+        return [each for each in self.findings if each.warning.code not in solved]

@@ -1,0 +1,357 @@
+"""Read and check a job's file: its FederatedJob, and for a local run its sites, their policies and its code."""
+
+from __future__ import annotations
+
+import functools
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from difflib import get_close_matches
+from itertools import pairwise
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from fedward_cli.errors import InputError
+from fedward_cli.jobs import yaml_text
+from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.new_job import new_job, site_documents
+from fedward_cli.results import Configuration
+from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
+from fedward_operator.site.admission import violates_privacy
+from fedward_protocol.files import digest_file
+from fedward_protocol.plan import Plan, Script
+
+FEDERATION = "fedward.localhost"
+"""Trust domain of local runs; names below .localhost never leave the machine."""
+_KINDS: dict[str, type[Resource]] = {
+    kind.__name__: kind for kind in (FederatedJob, FederatedSite, SitePolicy, ConfigMap)
+}
+_Kind = TypeVar("_Kind", FederatedSite, SitePolicy, ConfigMap)
+
+
+@dataclass(frozen=True, slots=True)
+class JobFile:
+    """A valid job, with everything else in its file.
+
+    Attributes:
+        path: relative paths in the file start at its folder.
+        policies: by name of the site; empty in a file for a hub.
+        code: the files of the model's ConfigMap; None if the job names none, or the file does not contain it.
+        documents: the file as plain data, after overrides.
+        configuration: how `model.auto` was replaced, if it was.
+        site_data: the survey that this took; None if the data were not read yet.
+    """
+
+    path: Path
+    job: FederatedJob
+    sites: tuple[FederatedSite, ...]
+    policies: Mapping[str, SitePolicy]
+    code: Mapping[str, str] | None
+    documents: tuple[dict[str, Any], ...]
+    configuration: Configuration | None = None
+    site_data: SiteData | None = None
+
+    @property
+    def needs_hub(self) -> bool:
+        """Whether the plan depends on statistics, sites or code that only a hub has."""
+        model = self.job.spec.model
+        lacks_code = model.config_map is not None and self.code is None
+        return not self.policies and (model.auto is not None or not self.sites or lacks_code)
+
+    @property
+    def weights(self) -> Path | None:
+        """The local file with the weights that the job starts from."""
+        initial = self.job.spec.model.initial
+        return (self.path.parent / initial.file).resolve() if initial and initial.file else None
+
+    @property
+    def script(self) -> Script | None:
+        """The training program, with those of its files that are here."""
+        source = self.job.spec.model.script
+        if source is None:
+            return None
+        return Script(files=dict(self.code or {}), **source.model_dump(exclude={"config_map"}))
+
+    def plan(self, uid: str = "00000000-0000-0000-0000-000000000000") -> Plan:
+        """Resolve the job's plan.
+
+        Raises:
+            InputError: the job cannot become a plan.
+        """
+        initial = self.job.spec.model.initial
+        weights = _sha256(self.weights) if self.weights else initial.sha256 if initial else None
+        job = self.job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
+        try:
+            labels = {site.metadata.name: site.metadata.labels for site in self.sites}
+            return resolve(job, labels, self.code, FEDERATION, weights)
+        except UnresolvableError as error:
+            raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
+
+    def data_folder(self, site: str) -> Path:
+        """Return the folder of the job's dataset at a site.
+
+        Raises:
+            InputError: the site's policy offers no folder for it.
+        """
+        name, policy = self.job.spec.data.dataset, self.policies.get(site)
+        if policy is None:
+            raise InputError(f"{self.path}: contains no SitePolicy {site}; add it, or name the data with --site")
+        dataset = next((each for each in policy.spec.datasets if each.name == name), None)
+        if dataset is None or dataset.volume.host_path is None:
+            raise InputError(f"{self.path}: SitePolicy {site}: spec.datasets needs {name} with a volume.hostPath")
+        return (self.path.parent / dataset.volume.host_path.path).resolve()
+
+    def data_folders(self) -> dict[str, Path]:
+        """Return the folder of each site that takes part.
+
+        Raises:
+            InputError: a site or its folder is missing.
+        """
+        try:
+            sites = selected_sites(self.job, {site.metadata.name: site.metadata.labels for site in self.sites})
+        except UnresolvableError as error:
+            raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
+        folders = {site: self.data_folder(site) for site in sites}
+        if missing := [site for site, folder in folders.items() if not folder.is_dir()]:
+            raise InputError(*(f"{self.path}: {site} has no folder {folders[site]}" for site in missing))
+        return folders
+
+    def check_local(self) -> JobFile:
+        """Check what a run on this machine needs beyond a valid plan, except that the folders exist; return self.
+
+        Raises:
+            InputError: with everything that is missing.
+        """
+        initial = self.job.spec.model.initial
+        if not self.policies:
+            raise InputError(f"{self.path}: names no data; add --site NAME=DIR for each site")
+        if initial and self.weights is None:
+            raise InputError(f"{self.path}: spec.model.initial: a local run starts from a file: {{file: PATH}}")
+        if initial and self.weights and initial.sha256 not in (None, _sha256(self.weights)):
+            raise InputError(f"{self.path}: spec.model.initial.sha256: {self.weights} has another digest")
+        plan = self.plan()
+        for site in plan.sites:
+            self.data_folder(site)
+        demands = {site: violates_privacy(plan, self.policies[site].spec.privacy, site) for site in plan.sites}
+        if lacks := [f"{self.path}: SitePolicy {site}: {each.message}" for site in demands for each in demands[site]]:
+            raise InputError(*lacks)
+        return self
+
+    def manifest(self) -> str:
+        """Return what a hub needs of the file as YAML: the job and its code, without sites and folders."""
+        kept = [each for each in self.documents if each["kind"] in ("FederatedJob", "ConfigMap")]
+        return yaml_text.dump_all(kept)
+
+
+def load_job(
+    source: Path | None,
+    overrides: Sequence[str] = (),
+    folders: Mapping[str, Path] = MappingProxyType({}),
+    arguments: Sequence[str] = (),
+    *,
+    spec: Mapping[str, Any] | None = None,
+    include: Sequence[str] = (),
+) -> JobFile:
+    """Read a job's file, or build the job of a training program, a bundle or data alone.
+
+    Args:
+        source: a YAML file, a `.py` file, or the folder of a bundle; None for data alone.
+        overrides: changes of the job's spec, such as `rounds.count=5`.
+        folders: the data of each site, in place of the sites in the file.
+        arguments: arguments of the training program.
+        spec: of a job without a source, as for `new_job`.
+        include: patterns of further files of a training program.
+
+    Raises:
+        InputError: with everything that is wrong.
+    """
+    path = source or Path("--site")
+    documents = _documents(source, folders, arguments, spec, include)
+    jobs = [each for each in documents if each["kind"] == "FederatedJob"]
+    if len(jobs) != 1:
+        raise InputError(f"{path}: must contain one FederatedJob, not {len(jobs)}")
+    if folders:
+        documents = [each for each in documents if each["kind"] in ("FederatedJob", "ConfigMap")]
+        overrides = [f"sites={json.dumps({'names': sorted(folders)})}", *overrides]
+    _apply_overrides(jobs[0], overrides, path.parent)
+    if isinstance(changed := jobs[0].get("spec"), dict) and changed.get("sites") == {}:
+        raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
+    found = _validate(path, documents)
+    job = next(each for each in found if isinstance(each, FederatedJob))
+    _check_network_arguments(path, job)
+    if folders:
+        added = list(site_documents(folders, job.spec.data.dataset))
+        documents, found = documents + added, found + _validate(path, added)
+    sites, policies = _by_name(path, FederatedSite, found), _by_name(path, SitePolicy, found)
+    if not sites:  # a hub checks that it has them, a local run that each has a policy
+        sites = {name: _site(name) for name in job.spec.sites.names or ()}
+    config_maps = _by_name(path, ConfigMap, found)
+    loaded = JobFile(path, job, tuple(sites.values()), policies, _code(path, job, config_maps), tuple(documents))
+    if loaded.weights and not loaded.weights.is_file():
+        raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
+    return loaded
+
+
+def _documents(
+    source: Path | None,
+    folders: Mapping[str, Path],
+    arguments: Sequence[str],
+    spec: Mapping[str, Any] | None,
+    include: Sequence[str],
+) -> list[dict[str, Any]]:
+    if include and (source is None or source.suffix != ".py"):
+        raise InputError("--include: applies to a training program (.py) only; leave it out")
+    if source is None or source.suffix == ".py" or source.is_dir():
+        return new_job(source, folders, arguments, spec, include)
+    if arguments:
+        raise InputError(f"{source}: takes no arguments, but got {' '.join(arguments)}")
+    return _read_yaml(source)
+
+
+def _check_network_arguments(file: Path, job: FederatedJob) -> None:
+    """Refuse `no` and `off`, which no schema catches here: as text they would count as true."""
+    network = job.spec.model.network
+    for name, value in network.args.items() if network else ():
+        if isinstance(value, str) and value.lower() in yaml_text.OLD_BOOLEANS:
+            raise InputError(f'{file}: spec.model.network.args.{name}: write true or false, not "{value}"')
+
+
+def _site(name: str) -> FederatedSite:
+    document = {"apiVersion": API_VERSION, "kind": "FederatedSite", "metadata": {"name": name}}
+    return FederatedSite.model_validate(document)
+
+
+def _read_yaml(file: Path) -> list[dict[str, Any]]:
+    try:
+        with file.open("rb") as opened:
+            text = opened.read(yaml_text.MAX_NBYTES + 1)
+        documents = [each for each in yaml_text.load_all(text) if each is not None]
+    except OSError as error:
+        raise InputError(f"{file}: {error.strerror}") from error
+    except yaml_text.YamlError as error:
+        raise InputError(f"{file}: {error}") from error
+    for each in documents:
+        kind = each.get("kind") if isinstance(each, dict) else None
+        if str(kind) not in _KINDS:
+            raise InputError(
+                f"{file}: unknown kind {kind!r}{_suggestion(str(kind), _KINDS)}; known: {', '.join(_KINDS)}"
+            )
+    return documents
+
+
+def _apply_overrides(job: dict[str, Any], overrides: Sequence[str], folder: Path) -> None:
+    """Apply `--set`. Weights that it names are beside the source in `folder`, or else in the working directory."""
+    before = _initial_file(job)
+    for override in overrides:
+        _apply_override(job, override)
+    file = _initial_file(job)
+    if file and file != before and not (folder / file).is_file():
+        job["spec"]["model"]["initial"]["file"] = str(Path(file).expanduser().absolute())
+
+
+def _initial_file(job: dict[str, Any]) -> str | None:
+    match job:
+        case {"spec": {"model": {"initial": {"file": str(file)}}}}:
+            return file
+    return None
+
+
+def _apply_override(job: dict[str, Any], override: str) -> None:
+    """Apply `rounds.count=5` or `privacy.filters[0].maxNorm=2` to a job's spec."""
+    name, separator, text = override.partition("=")
+    path = [int(part) if part.isdecimal() else part for part in re.split(r"[.\[\]]+", f"spec.{name}") if part]
+    if not separator or not 1 < len(path) <= yaml_text.MAX_DEPTH:
+        raise InputError(f'--set {override}: must look like "rounds.count=5"')
+    target: Any = job
+    try:
+        for key, _ in pairwise(path):
+            if isinstance(target, dict) and target.get(key) is None:
+                target[key] = {}
+            target = target[key]
+        target[path[-1]] = next(iter(yaml_text.load_all(text)), None)
+    except yaml_text.YamlError as error:
+        raise InputError(f"--set {override:.200}: {error}") from error
+    except (KeyError, IndexError, TypeError) as error:
+        raise InputError(f"--set {override}: the job has no such field") from error
+
+
+def _validate(file: Path, documents: Sequence[dict[str, Any]]) -> list[Resource]:
+    found, messages = [], []
+    for each in documents:
+        kind = _KINDS[each["kind"]]
+        try:
+            # Strictly and from JSON, so that a value means what it means to the API server.
+            found.append(kind.model_validate_json(json.dumps(each), strict=True, by_alias=True, by_name=False))
+        except ValidationError as error:
+            messages += [f"{file}: {each['kind']}: {_explain(details, kind)}" for details in error.errors()]
+    if messages:
+        raise InputError(*messages)
+    return found
+
+
+def _explain(error: Any, kind: type[BaseModel]) -> str:
+    """Return field, message and value; for an unknown field the closest known one."""
+    field, value = show_path(error["loc"]), error["input"]
+    if error["type"] == "extra_forbidden":
+        *parents, name = (each for each in error["loc"] if isinstance(each, str))
+        schema = kind.model_json_schema(by_alias=True)
+        paths = list(_field_paths(schema, schema["$defs"]))
+        misplaced = [".".join(path) for path in paths if path[-1] == name]
+        near = [path[-1] for path in paths if list(path[:-1]) == parents]
+        suggestion = _suggestion(name, misplaced) or _suggestion(name, near) or _suggestion(name, map(".".join, paths))
+        return f"{field}: unknown field{suggestion}"
+    message = error["msg"].removeprefix("Value error, ")
+    shown = "" if isinstance(value, dict | list) or error["type"] == "value_error" else f", not {json.dumps(value)}"
+    return f"{field}: {message}{shown}"
+
+
+def _field_paths(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> Iterator[tuple[str, ...]]:
+    """Yield the path of each field in a JSON schema."""
+    for part in (schema, *schema.get("anyOf", ()), *schema.get("oneOf", ())):
+        found = definitions[part["$ref"].rpartition("/")[2]] if "$ref" in part else part
+        for name, field in found.get("properties", {}).items():
+            yield (name,)
+            yield from ((name, *path) for path in _field_paths(field, definitions))
+
+
+def _suggestion(name: str, known: Iterable[str]) -> str:
+    """Return the known name, or path with a last name, that is closest to a name."""
+    by_lower = {each.rpartition(".")[2].lower(): each for each in known}
+    close = get_close_matches(name.replace("_", "").lower(), by_lower, n=1)
+    return f", did you mean {by_lower[close[0]]}?" if close else ""
+
+
+def _by_name(file: Path, kind: type[_Kind], found: Sequence[Resource]) -> dict[str, _Kind]:
+    by_name: dict[str, _Kind] = {}
+    for each in found:
+        if isinstance(each, kind):
+            if each.metadata.name in by_name:
+                raise InputError(f"{file}: contains a second {kind.__name__} {each.metadata.name}; remove one")
+            by_name[each.metadata.name] = each
+    return by_name
+
+
+def _code(file: Path, job: FederatedJob, config_maps: Mapping[str, ConfigMap]) -> Mapping[str, str] | None:
+    name = job.spec.model.config_map
+    if name is None or name not in config_maps:
+        return None
+    try:
+        return code_of(config_maps[name].data)
+    except UnresolvableError as error:
+        raise InputError(*(f"{file}: ConfigMap {name}: {finding}" for finding in error.findings)) from error
+
+
+def _sha256(file: Path) -> str:
+    status = file.stat()
+    return _cached_sha256(file, status.st_ctime_ns, status.st_size)
+
+
+@functools.cache
+def _cached_sha256(file: Path, *_version: int) -> str:
+    return digest_file(file).digest.hex()

@@ -1,0 +1,129 @@
+"""Build the FederatedJob of `fedward run` for a training program, a MONAI bundle or a data set, without any YAML."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.program_files import included_paths, program_files
+from fedward_operator.api.common import API_VERSION
+from fedward_protocol.bundle import read_bundle
+from fedward_protocol.plan import metric_name
+from fedward_protocol.reasons import RefusedError
+
+DEFAULT_ROUNDS = 5
+SOURCELESS_NAME = "segmentation"
+
+
+def parse_sites(options: Sequence[str], flag: str = "--site") -> dict[str, Path]:
+    """Parse `--site NAME=DIR` options.
+
+    Raises:
+        InputError: an option is malformed, repeated, or names no folder.
+    """
+    folders: dict[str, Path] = {}
+    for option in options:
+        name, _, text = option.partition("=")
+        folder = Path(text).expanduser()
+        if not (name and text):
+            raise InputError(f"{flag} {option}: must look like {flag} north=data/north")
+        if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
+            raise InputError(f"{flag} {option}: use lower-case letters, digits and hyphens in the name")
+        if name in folders:
+            raise InputError(f"{flag} {option}: there is a second site of this name")
+        if not folder.is_dir():
+            raise InputError(f"{flag} {option}: there is no folder {folder}")
+        folders[name] = folder.resolve()
+    return folders
+
+
+def new_job(
+    source: Path | None,
+    folders: Mapping[str, Path],
+    arguments: Sequence[str],
+    spec: Mapping[str, Any] | None = None,
+    include: Sequence[str] = (),
+) -> list[dict[str, Any]]:
+    """Return the FederatedJob, and the ConfigMap with its code if it has any.
+
+    Args:
+        source: a `.py` file, or the folder of a MONAI bundle; None for the built-in segmentation task.
+        folders: the data of each site.
+        arguments: arguments of the training program.
+        spec: of a job without a source; by default, the first site's channels and labels and nothing else.
+        include: patterns of further files of a training program.
+
+    Raises:
+        InputError: the source is missing, or is no training program or bundle.
+    """
+    if source is None:
+        if not folders:
+            raise InputError("name a job file, a training program or a bundle, or the data with --site NAME=DIR")
+        return [_job(SOURCELESS_NAME, spec or plain_spec(_data_of(next(iter(folders.values())))))]
+    path = source.resolve()
+    stem = path.parent.name if path.stem == "train" else path.stem  # else most jobs would have the same name
+    name = re.sub(r"[^a-z0-9]+", "-", stem.lower()).strip("-")[:50] or "job"
+    config_map = f"{name}-code"
+    if source.is_dir():
+        model: dict[str, Any] = {"bundle": {"configMap": config_map}}
+        try:
+            files = read_bundle(source)
+        except RefusedError as error:
+            raise InputError(f"{source}: {error.detail}") from error
+    else:
+        model = {"script": {"configMap": config_map, "entry": source.name}}
+        if arguments:
+            model["script"]["args"] = list(arguments)
+        included = included_paths(source, include, [folder.resolve() for folder in folders.values()])
+        if included:
+            model["script"]["include"] = included
+        files = program_files(source, included)
+    return [
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
+        _job(name, plain_spec({"format": "files"}) | {"model": model}),
+    ]
+
+
+def site_documents(folders: Mapping[str, Path], dataset: str) -> Iterator[dict[str, Any]]:
+    """Return a FederatedSite and a SitePolicy for each folder."""
+    for name, folder in folders.items():
+        common = {"apiVersion": API_VERSION, "metadata": {"name": name}}
+        datasets = [{"name": dataset, "volume": {"hostPath": {"path": str(folder)}}}]
+        yield {**common, "kind": "FederatedSite"}
+        yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets}}
+
+
+def plain_spec(data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the spec of the built-in task with nothing but defaults and these fields of `data`."""
+    return {"model": {"network": {}}, "data": {"dataset": "data", **data}, "rounds": {"count": DEFAULT_ROUNDS}}
+
+
+def _job(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
+    spec = {**deepcopy(spec), "sites": {}}
+    return {"apiVersion": API_VERSION, "kind": "FederatedJob", "metadata": {"name": name}, "spec": spec}
+
+
+def _data_of(folder: Path) -> dict[str, Any]:
+    """Return the channels of a data set, and a region for each label; without a dataset.json it is BraTS."""
+    from fedward_imaging.datasets.description import DESCRIPTION, read_description
+
+    if not (folder / DESCRIPTION).exists():
+        return {}
+    try:
+        found = read_description(folder / DESCRIPTION)
+    except RefusedError as error:
+        raise InputError(f"{folder}: {error.detail}") from error
+    regions: dict[str, list[str]] = {}
+    for label, values in found.labels.items():
+        if label == "ignore" or values == {0}:
+            continue
+        region = metric_name(label)[:28]  # without letters of other scripts, so two can be the same
+        regions[f"{region}_{len(regions) + 1}" if region in regions else region] = [label]
+    # In the file's own spelling, as in the plans of runs that were begun before.
+    spelt = found.document.get("channel_names") or found.document.get("modality")
+    names = [spelt.get(str(key), name) if isinstance(spelt, dict) else name for key, name in found.channels.items()]
+    return {"modalities": names, "regions": regions} if regions else {}

@@ -1,0 +1,151 @@
+"""`fedward plan`: check a job, and print what would run."""
+
+from __future__ import annotations
+
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from pydantic.alias_generators import to_camel
+
+from fedward import tensor_roles
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.machine import VISIBLE_GPUS
+from fedward_cli.jobs.portability import file_notes
+from fedward_cli.jobs.traffic import FirstModel, traffic
+from fedward_cli.jobs.yaml_text import dump_all
+from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
+from fedward_operator.api import deprecated
+from fedward_operator.api.job import FederatedJobSpec
+from fedward_protocol.plan import Plan, needed_metrics
+from fedward_protocol.probes import TERMINATION_LOG
+
+_FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
+_NOT_FOR_BUNDLES = {
+    "data": {"modalities", "regions", "patient_pattern", "validation_fraction", "unreadable_cases"},
+    "training": {"batch_size", "optimizer", "loss", "amp", "patch", "spacing", "cache_rate"},
+}
+
+
+def plan_document(job: JobFile) -> str:
+    """Return the resolved plan as YAML, and for a local run each site's data, filters and privacy budget.
+
+    The choices of an automatic job come last. Of a job that only a hub can resolve, the spec is shown.
+
+    Raises:
+        InputError: the job cannot run, or its program cannot create the first model.
+    """
+    if job.needs_hub:
+        spec = job.job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True)
+        return dump_all([{"spec": spec}])
+    plan = job.check_local().plan() if job.policies else job.plan()
+    model = None if _missing_packages(job) else create_first_model(plan, job.path)
+    exclude = _NOT_FOR_BUNDLES if plan.model.bundle else None
+    shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True, exclude=exclude)
+    for source in ("script", "bundle"):
+        if source in shown["model"]:
+            shown["model"][source]["files"] = sorted(shown["model"][source]["files"])
+    document: dict[str, Any] = {"plan": shown}
+    if job.policies:
+        document["sites"] = {site: site_settings(job, plan, site) for site in plan.sites}
+    if model is not None:
+        required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}
+        document["traffic"] = traffic(plan, model, required)
+    if job.configuration:
+        document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
+    return dump_all([document])
+
+
+def caveats(job: JobFile) -> Iterator[str]:
+    """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
+    if job.site_data:
+        yield from (f"warning: {finding}" for finding in job.site_data.unsolved(job.job.spec.training))
+    yield from (f"note: {note}" for note in notes(job))
+    if job.needs_hub:
+        yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"
+    elif missing := _missing_packages(job):
+        yield f"note: the model was not checked: {missing}"
+
+
+def _missing_packages(job: JobFile) -> str | None:
+    try:
+        check_trainer_installed(job.job.spec.model, job.code)
+    except InputError as error:
+        return str(error)
+    return None
+
+
+def notes(job: JobFile) -> list[str]:
+    """Return the fields that have no effect, and for a file without data what only the hub can check."""
+    spec = job.job.spec
+    found = [line for document in job.documents for line in deprecated.warnings(document)]
+    found += _scores_left_out(spec)
+    found += file_notes(job)
+    for section, names in _NOT_FOR_BUNDLES.items() if spec.model.bundle else ():
+        ignored = sorted(map(to_camel, names & getattr(spec, section).model_fields_set))
+        found += [f"spec.{section}.{name} has no effect; the bundle's configuration decides" for name in ignored]
+    if spec.model.script and spec.training.differential_privacy:
+        found.append(
+            "spec.training.differentialPrivacy configures the built-in program only; yours has to add the noise and "
+            "report ε itself"
+        )
+    if job.policies:
+        return found + [f"a local run ignores spec.{name}" for name in _FOR_CLUSTERS if name in spec.model_fields_set]
+    hub = f"sites, data and privacy budgets are checked by the hub: kubectl apply --dry-run=server -f {job.path}"
+    return [*found, hub]
+
+
+def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
+    if spec.model.network is None or spec.model.auto or not spec.data.regions:
+        return
+    from fedward_imaging.segmentation.scores import metric_names
+
+    regions = list(spec.data.regions)
+    evaluation = spec.evaluation
+    has_surface_dice = bool(spec.data.test_fraction or evaluation.external_sites or evaluation.surface_tolerance)
+    scores = len(metric_names(regions, needed_metrics(len(regions)), has_surface_dice))
+    if scores > spec.evaluation.most_metrics:
+        yield (
+            f"{len(spec.data.regions)} regions have {scores} scores, and a site may report "
+            f"{spec.evaluation.most_metrics}; to get them all, set evaluation.maxMetrics to {scores}"
+        )
+
+
+def create_first_model(plan: Plan, source: Path) -> FirstModel:
+    """Let the training program create the first model, which needs no data.
+
+    Raises:
+        InputError: it failed.
+    """
+    with tempfile.TemporaryDirectory(prefix="fedward-") as name:
+        plan_file, termination_log = Path(name, "plan.json"), Path(name, "ended")
+        plan_file.write_bytes(plan.canonical())
+        termination_log.touch()
+        first = Path(name, "first.safetensors")
+        roles = Path(name, "roles.json")
+        variables = {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: "", tensor_roles.VARIABLE: str(roles)}
+        done = subprocess.run(  # noqa: S603 - our own program
+            [*TRAINER, "initialise", "--plan", str(plan_file), "--out", str(first)],
+            env=environment(1) | variables,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            check=False,
+        )
+        if done.returncode:
+            _, _, detail = termination_log.read_text().partition(": ")
+            raise InputError(f"{source}: spec.model: {detail or done.stdout[-2000:]}")
+        return FirstModel.read(first, roles)
+
+
+def site_settings(job: JobFile, plan: Plan, site: str) -> dict[str, Any]:
+    """Return a site's folder, all filters that run there, and its privacy budget."""
+    privacy = job.policies[site].spec.privacy
+    filters = [
+        each.model_dump(mode="json", by_alias=True) for each in (*plan.privacy.filters, *privacy.required_filters)
+    ]
+    budget = privacy.budget.model_dump(mode="json", by_alias=True) if privacy.budget else None
+    return {"data": str(job.data_folder(site)), "filters": filters, "budget": budget}

@@ -1,0 +1,101 @@
+"""What a training program finds on this machine, but not at a hospital: files, packages and the network."""
+
+from __future__ import annotations
+
+import ast
+import re
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.jobs.program_files import files_left_behind, syntax_nodes
+from fedward_protocol.plan import Script
+
+_LOCKED_MODULES = """
+    PIL SimpleITK absl annotated_types attr attrs cffi cloudpickle contourpy cryptography cuda cycler dateutil docs
+    dp_accounting einops filelock fontTools fsspec functorch google grpc grpc_health ignite imageio
+    importlib_resources isympy jinja2 joblib kiwisolver lazy_loader markdown markupsafe matplotlib monai
+    mpl_toolkits mpmath narwhals networkx nibabel nrrd numpy nvidia packaging pandas prometheus_client pycparser
+    pydantic pydantic_core pylab pyparsing safetensors scipy setuptools six skimage sklearn sympy tensorboard
+    tensorboard_data_server threadpoolctl tifffile torch torchgen torchvision tqdm tree typing_extensions
+    typing_inspection tzdata werkzeug wrapt yaml zstandard
+"""
+TRAINER_MODULES = frozenset(
+    {*_LOCKED_MODULES.split(), "fedward", "fedward_imaging", "fedward_node", "fedward_protocol"}
+)
+"""What the trainer image can import besides the standard library. A test compares it with the image's lock."""
+_DOWNLOADS = re.compile(
+    r"(from_pretrained|_download|_from_url|hub\.load|download_url|download_and_extract|urlretrieve)$"
+)
+
+
+def file_notes(job: JobFile) -> Iterator[str]:
+    """Yield the files that the program names but that do not travel, and a path of weights with two meanings."""
+    if job.script and job.path.suffix == ".py":
+        for path in files_left_behind(job.path, job.script):
+            option = f"--include {shlex.quote(path)}"
+            yield f"the program names {path}, which is not part of the job; if it reads that file, add {option}"
+    initial = job.job.spec.model.initial
+    if initial and initial.file and Path(initial.file).is_file() and Path(initial.file).resolve() != job.weights:
+        yield f"model.initial.file is {job.weights}; for the file in the working directory, give an absolute path"
+
+
+def cluster_warnings(job: JobFile) -> Iterator[str]:
+    """Yield what the program needs and a hospital's trainer lacks, as far as its source shows."""
+    yield from file_notes(job)
+    if job.script is None or job.job.spec.image:
+        return
+    if missing := _missing_modules(job.script):
+        yield (
+            f"the trainer image lacks {', '.join(missing)}; build an image on it, and name that with "
+            "--set image=NAME@sha256:DIGEST"
+        )
+    if calls := sorted(set(_downloads(job.script))):
+        yield (
+            f"{', '.join(calls)} may download files, and trainers have no network; "
+            "give pretrained weights as model.initial, or put them into an image"
+        )
+
+
+def _missing_modules(script: Script) -> list[str]:
+    imported: set[str] = set()
+    optional: set[ast.AST] = set()
+    for node in syntax_nodes(script):
+        optional.update(_guarded_statements(node))
+        if node in optional:
+            continue
+        if isinstance(node, ast.Import):
+            imported.update(each.name for each in node.names)
+        elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
+            imported.add(node.module)
+    own = {path.partition("/")[0].removesuffix(".py") for path in script.paths() if path.endswith(".py")}
+    packages = {name.partition(".")[0] for name in imported}
+    return sorted(packages - own - TRAINER_MODULES - sys.stdlib_module_names)
+
+
+def _guarded_statements(node: ast.AST) -> list[ast.stmt]:
+    """Return the statements under `if TYPE_CHECKING`, or in a `try` that handles a failed import."""
+    if isinstance(node, ast.If) and ast.unparse(node.test) in ("TYPE_CHECKING", "typing.TYPE_CHECKING"):
+        return node.body
+    if isinstance(node, ast.Try):
+        handled = " ".join(ast.unparse(each.type) for each in node.handlers if each.type)
+        if "ImportError" in handled or "ModuleNotFoundError" in handled:
+            return node.body
+    return []
+
+
+def _downloads(script: Script) -> Iterator[str]:
+    for node in syntax_nodes(script):
+        if isinstance(node, ast.Call):
+            name = ast.unparse(node.func)
+            if _DOWNLOADS.search(name) or any(map(_requests_download, node.keywords)):
+                yield f"{name}()"
+
+
+def _requests_download(keyword: ast.keyword) -> bool:
+    value = ast.unparse(keyword.value)
+    if keyword.arg in ("weights", "encoder_weights"):  # samplers and losses have weights too
+        return value.startswith("'") or "_Weights" in value
+    return keyword.arg in ("pretrained", "download") and value not in ("False", "None")

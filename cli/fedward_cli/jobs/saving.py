@@ -1,0 +1,48 @@
+"""`fedward run --save`: write a job for a cluster."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.job_file import JobFile
+
+_LARGEST_ANNOTATION = 200_000
+"""Client-side apply copies an object into an annotation of at most 256 KiB, and escapes more than Python does."""
+
+
+def save_job(job: JobFile, file: Path) -> str:
+    """Write the job and its code, and return the next steps.
+
+    Raises:
+        InputError: no hub could run the job.
+    """
+    if job.policies and (job.code or not job.job.spec.model.config_map):
+        job.plan()
+    try:
+        file.write_text(job.manifest(), encoding="utf-8")
+    except FileNotFoundError as error:
+        raise InputError(f"--save {file}: there is no folder {file.parent}") from error
+    name = shlex.quote(str(file))
+    external = job.job.spec.evaluation.external_sites or ()
+    flags = {
+        site: "--external-site" if site in external else "--site" for site in job.job.spec.sites.names or ("NAME",)
+    }
+    folders = " ".join(f"{flag} {site}=DIR" for site, flag in flags.items())
+    options = "" if "namespace" in job.job.metadata.model_fields_set else " -n NAMESPACE"
+    if len(json.dumps(job.documents)) > _LARGEST_ANNOTATION:
+        options += " --server-side"
+    steps = f"wrote {file}. Next:\n  fedward run {name} {folders}\n  kubectl apply{options} -f {name}"
+    return "\n".join((steps, *_conditions(job)))
+
+
+def _conditions(job: JobFile) -> Iterator[str]:
+    spec = job.job.spec
+    yield f'Each hospital must offer a data set "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
+    if job.configuration:
+        yield "The file contains the choices for these folders and this machine; for GPUs, save it with --effort full."
+    if job.weights:
+        yield "A hub cannot read model.initial.file; put the weights on a volume: model.initial.persistentVolumeClaim."

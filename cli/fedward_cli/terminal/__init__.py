@@ -1,0 +1,1 @@
+"""Show a job's progress and its result on a terminal."""

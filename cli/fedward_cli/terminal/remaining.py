@@ -1,0 +1,48 @@
+"""Estimate how long a job will still train."""
+
+from __future__ import annotations
+
+from fedward_cli.runs.progress import Progress, SiteProgress
+
+_SHORTEST_S = 10.0
+"""The pace of a shorter time says little."""
+
+
+class RemainingTime:
+    """Extrapolates the pace since the first advance that it saw, so that loading and earlier attempts do not count."""
+
+    def __init__(self) -> None:
+        self._position: float | None = None
+        self._first: tuple[float, float] | None = None
+        self._seconds: float | None = None
+
+    def update(self, progress: Progress, now: float) -> float | None:
+        """Return the seconds left at the last advance; None while that is unknown. `now` is in seconds."""
+        if progress.state not in ("Training", "Aggregating"):
+            self._position = self._first = self._seconds = None
+            return None
+        shares = (_share(site) for site in progress.sites if site.state in ("Training", "Submitted"))
+        position = progress.round - 1 + min(shares, default=0.0)  # a round takes as long as its slowest site
+        if self._position is None:
+            self._position = position
+        elif position > self._position:
+            self._position = position
+            self._first = self._first or (now, position)
+            since, start = self._first
+            if now - since >= _SHORTEST_S:
+                self._seconds = (progress.rounds - position) * (now - since) / (position - start)
+        return self._seconds
+
+
+def _share(site: SiteProgress) -> float:
+    if site.state == "Submitted" or site.stage == "submit":
+        return 1.0
+    return site.fraction if site.stage == "train" else 0.0
+
+
+def in_words(seconds: float) -> str:
+    """Format a remaining time, no more precisely than it is known."""
+    if seconds < 60:
+        return "under 1 min left"
+    hours, minutes = divmod(round(seconds / 60), 60)
+    return f"about {hours} h {minutes} min left" if hours else f"about {minutes} min left"

@@ -1,0 +1,130 @@
+"""Show a job's progress: a line for each change in a pipe, a live table on a terminal."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Sequence
+from datetime import datetime
+
+from rich.console import Console, Group
+from rich.live import Live
+from rich.progress import BarColumn, TextColumn
+from rich.progress import Progress as ProgressBar
+from rich.table import Column, Table
+from rich.text import Text
+
+from fedward_cli.errors import printable
+from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.terminal.remaining import RemainingTime, in_words
+
+_HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
+_STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
+_STAGES = {"fetch": "Fetching", "evaluate": "Evaluating", "submit": "Submitting", "wait": "Waiting"}
+"""What a site does that takes part in a round, unless it trains."""
+_OTHER_LINES = 6
+"""Beside the rows of the sites: bar and tally, which may both wrap, the heading and the cursor."""
+
+
+class View:
+    """Receives what happens during a job, and shows nothing."""
+
+    def show(self, progress: Progress) -> None: ...
+
+    def say(self, text: str) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class Lines(View):
+    """Writes a line when round, state or the awaited sites change, and when a site has a problem or recovers."""
+
+    def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
+        self._write = write
+        self._clock = clock
+        self._remaining = RemainingTime()
+        self._last: tuple[object, ...] = ()
+        self._problems: dict[str, str] = {}
+
+    def show(self, progress: Progress) -> None:
+        state = "Training" if progress.state == "Aggregating" else progress.state
+        left = self._remaining.update(progress, self._clock())
+        awaited = progress.message if state.startswith("Waiting") else ""
+        current = (progress.round, state, awaited, left is None)
+        if current != self._last:
+            self._last = current
+            self.say(_summary(progress, left))
+        for site in progress.sites:
+            problem = "" if site.state in _HEALTHY and not site.reason else _why(site) or site.state
+            if problem != self._problems.get(site.name, "") and progress.outcome is None:
+                why = f" ({problem})" if problem not in ("", site.state) else ""
+                self.say(f"site {site.name}: {site.state}{why}")
+            self._problems[site.name] = problem
+
+    def say(self, text: str) -> None:
+        self._write(f"{datetime.now():%H:%M:%S} {printable(text)}")
+
+
+class LiveTable(View):
+    """Draws a bar of the rounds and a table of the sites, and updates them in place."""
+
+    def __init__(self, console: Console) -> None:
+        self._console, self._live = console, Live(console=console, refresh_per_second=2)
+        columns = (BarColumn(24), TextColumn("{task.description}", markup=False, table_column=Column(no_wrap=False)))
+        self._rounds = ProgressBar(*columns)
+        self._bar = self._rounds.add_task("")
+        self._remaining = RemainingTime()
+
+    def show(self, progress: Progress) -> None:
+        done = progress.rounds if progress.outcome == "Completed" else max(0, progress.round - 1)
+        summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
+        self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
+        table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
+        shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES)
+        for site in shown:
+            fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
+            state = _STAGES.get(site.stage, site.state) + fraction
+            value = f"{site.value:.3f}" if site.value is not None else ""
+            table.add_row(
+                site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site), no_wrap=bool(others))
+            )
+        self._live.update(Group(self._rounds, table, *([_tally(others)] if others else [])))
+        self._live.start()
+
+    def say(self, text: str) -> None:
+        self._console.print(Text(printable(text)))
+
+    def close(self) -> None:
+        self._live.stop()
+
+
+def _fit(sites: Sequence[SiteProgress], rows: int) -> tuple[Sequence[SiteProgress], Sequence[SiteProgress]]:
+    """Return the sites that get a row, and the others. Where rows are short, problems come first, then the awaited."""
+    rows = max(rows, 1)
+    if len(sites) <= rows:
+        return sites, ()
+    ordered = sorted(sites, key=lambda site: (site.state in _HEALTHY, site.state != "Absent", site.state != "Training"))
+    return ordered[:rows], ordered[rows:]
+
+
+def _tally(sites: Sequence[SiteProgress]) -> Text:
+    counts = Counter(site.state for site in sites)
+    return Text(f"{len(sites)} more: " + ", ".join(f"{count} {state}" for state, count in counts.items()))
+
+
+def _summary(progress: Progress, seconds_left: float | None) -> str:
+    there = sum(site.state in _HEALTHY and site.state != "Absent" for site in progress.sites)
+    parts = (
+        f"{progress.name}: {progress.state}",
+        f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
+        f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
+        f"{progress.label or progress.metric} {progress.value:.3f}" if progress.value is not None else "",
+        in_words(seconds_left) if seconds_left is not None else "",
+        # A healthy state's message repeats the round.
+        progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",
+    )
+    return ", ".join(filter(None, parts))
+
+
+def _why(site: SiteProgress) -> str:
+    return printable(f"{site.reason} {site.message}").strip()

@@ -1,0 +1,25 @@
+"""The values of a job's regions in a data set's label maps."""
+
+from __future__ import annotations
+
+from fedward_imaging.datasets.layouts import BRATS_REGIONS, Folder
+from fedward_protocol.datasets.label_values import paint_regions
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.plan import Data, LabelValue
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+def values_in(folder: Folder, data: Data) -> tuple[LabelValue, ...]:
+    """Return each region's value, in painting order.
+
+    Raises:
+        RefusedError: LABEL_CONVENTION if the data set lacks a region's labels.
+    """
+    known = set(map(label_name, folder.label_values))
+    regions = data.regions or BRATS_REGIONS
+    for region, names in regions.items():
+        if known.isdisjoint(map(label_name, names)):
+            shown = ", ".join(list(folder.label_values)[:10])
+            raise RefusedError(Reason.LABEL_CONVENTION, f"no label for the region {region}; the labels are {shown}")
+    values = paint_regions(regions, folder.label_values)
+    return tuple(LabelValue(region=region, value=value) for region, value in values.items())

@@ -1,0 +1,139 @@
+"""Segment a scan's files into a label map, and measure its regions."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.layouts import Case, region_names, wanted_channels
+from fedward_imaging.datasets.notices import FINDINGS
+from fedward_imaging.datasets.unlabelled import read_images
+from fedward_imaging.io.grids import Grid
+from fedward_imaging.segmentation.inference import segment
+from fedward_imaging.segmentation.networks import load_network
+from fedward_imaging.segmentation.prediction.plausibility import unlike_training
+from fedward_imaging.segmentation.specification import check_settings, volume_patch
+from fedward_imaging.training.allocation import reuse_freed_memory
+from fedward_imaging.training.device import prepare_device
+from fedward_protocol.plan import LabelValue, Plan
+
+_MOST_VOXELS = 2**31
+"""After resampling; a whole body at 0.7 mm has half as many. More would exhaust the memory and end all other scans."""
+
+
+class UnsuitableScanError(Exception):
+    """A scan can be read, but the model cannot be applied to it."""
+
+
+@dataclass(frozen=True, slots=True)
+class RegionSize:
+    """The size of a predicted region.
+
+    Attributes:
+        voxels: of the whole region, also where another region covers it.
+        millilitres: their volume; None in a 2D image.
+        label_voxels: voxels with the region's value in the label map.
+    """
+
+    label: LabelValue
+    voxels: int
+    millilitres: float | None
+    label_voxels: int
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """A label map (X, Y, Z) on RAS axes, and the grid of the scan's file.
+
+    Attributes:
+        masks: by region, a function that returns all its voxels, also those that others cover.
+    """
+
+    labels: NDArray[Any]
+    grid: Grid
+    sizes: list[RegionSize]
+    warnings: list[str]
+    masks: Mapping[str, Callable[[], NDArray[np.bool_]]] = field(default_factory=dict)
+
+
+class Predictor:
+    """A trained network, on a GPU if there is one.
+
+    Args:
+        plan: the job that trained it.
+        weights: a safetensors file.
+        label_values: the regions to write, in painting order.
+
+    Raises:
+        RefusedError: the network cannot be built, or the weights are not its own.
+    """
+
+    def __init__(self, plan: Plan, weights: Path, label_values: Sequence[LabelValue]) -> None:
+        check_settings(plan)
+        self.device, _ = prepare_device()
+        reuse_freed_memory()
+        self._plan = plan
+        self._network = load_network(plan, weights).to(self.device)
+        regions = region_names(plan.data)
+        self._painted = [(regions.index(label.region), label) for label in label_values]
+
+    def predict(self, case: Case, adjust: Callable[[NDArray[Any]], NDArray[Any]] | None = None) -> Prediction:
+        """Segment one scan. `adjust` may move or clear the result's voxels, on the file's axes, before they count.
+
+        Raises:
+            RefusedError: it cannot be read, or lacks a channel.
+            UnsuitableScanError: it has other dimensions than the model, or is too large.
+        """
+        scan = read_images(case, wanted_channels(self._plan.data))
+        dimensions = len(self._plan.training.patch)
+        spacing = np.linalg.norm(scan.affine[:3, :dimensions], axis=0)
+        self._check_size(scan.image.shape[1:], spacing)
+        warnings = unlike_training(scan.image, spacing, self._plan)
+        warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
+
+        segmentation = segment(self._network, scan.image, scan.affine, self._plan)
+        if adjust:
+            for layer in segmentation.values:
+                layer[...] = scan.grid.to_ras(adjust(scan.grid.from_ras(layer)))
+        labels = segmentation.label_map([(index, label.value) for index, label in self._painted])
+
+        voxel_ml = abs(float(np.linalg.det(scan.affine[:3, :3]))) / 1000
+        sizes = []
+        for index, label in self._painted:
+            voxels = int(np.count_nonzero(segmentation.mask(index)))
+            label_voxels = int(np.count_nonzero(labels == label.value))
+            sizes.append(RegionSize(label, voxels, voxels * voxel_ml if labels.shape[2] > 1 else None, label_voxels))
+        if covered := [size.label.region for size in sizes if self._is_covered(size)]:
+            warnings.append(
+                f"other regions cover much of {', '.join(covered)} in the label map; write one alone with --label, "
+                "or, if they exclude each other, train with training.activation: softmax"
+            )
+        if not labels.any():
+            warnings.append("the model found nothing; the label map is empty")
+        masks = {label.region: partial(segmentation.mask, index) for index, label in self._painted}
+        return Prediction(labels, scan.grid, sizes, warnings, masks)
+
+    def _is_covered(self, size: RegionSize) -> bool:
+        """Return whether a region vanishes under others, or loses a tenth though the job declares no overlap."""
+        regions = self._plan.data.regions
+        names = [name for labels in (regions or {}).values() for name in labels]
+        if regions is None or len(set(names)) < len(names) or self._plan.training.activation == "sigmoid":
+            return size.voxels > 0 and size.label_voxels == 0
+        return size.label_voxels < 0.9 * size.voxels
+
+    def _check_size(self, shape: Sequence[int], spacing: NDArray[np.float64]) -> None:
+        training = self._plan.training
+        if shape[2] > 1 and len(training.patch) == 2:
+            raise UnsuitableScanError("it is a 3D volume, but the model is for 2D images; save each slice as a file")
+        if shape[2] == 1 and volume_patch(self._plan)[2] > 1:
+            raise UnsuitableScanError("it is a 2D image, but the model is for 3D volumes; give the whole volume")
+        extent = spacing * shape[: len(spacing)]
+        if training.spacing and np.prod(extent / training.spacing) > _MOST_VOXELS:
+            shown = " × ".join(f"{each:.0f}" for each in extent)
+            raise UnsuitableScanError(f"with {shown} mm it is too large to resample; correct its spacing, or crop it")

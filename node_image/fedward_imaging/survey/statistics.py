@@ -1,0 +1,164 @@
+"""Aggregate the measurements of a site's cases. As in nnU-Net's fingerprint, every case has the same weight."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.layouts import Folder, is_ct
+from fedward_imaging.datasets.regions import share_values
+from fedward_imaging.survey.measurements import Measurement
+from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
+
+_DIGITS = 3
+_SIMILAR_SIZE = 2.5
+"""Largest ratio of the volumes of two labels that mirroring could turn into each other."""
+_CONSISTENT = 0.75
+"""Share of the patients with both labels in which the two must have one order."""
+
+
+@dataclass(frozen=True, slots=True)
+class MeasuredCase:
+    """A usable case, with its labels measured in the order of `Folder.label_values`."""
+
+    name: str
+    patient: str
+    measurement: Measurement
+
+
+def summarise(
+    folder: Folder, channels: Sequence[str], cases: Sequence[MeasuredCase], min_cases: int = 0
+) -> Statistics | None:
+    """Return rounded aggregates, none of them over fewer than `min_cases` patients; None if there are fewer.
+
+    Args:
+        folder: the data set.
+        channels: those that were measured.
+        cases: all 2D or all 3D.
+        min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
+
+    Raises:
+        ValidationError: channels or labels are too many for a job, or their names too long.
+    """
+    min_holders = max(min_cases, 2) if min_cases else 0
+    min_cases = max(min_cases, 1)
+    if _patients(cases) < min_cases:
+        return None
+    spacings = [case.measurement.spacing for case in cases]
+    labels = [_label(folder, name, index, cases, min_cases) for index, name in enumerate(folder.label_values)]
+    declares_overlap = share_values(folder.labels)
+    # Separate masks could overlap, but often do not.
+    masks_overlap = not declares_overlap and any(case.measurement.overlapping for case in cases)
+    if masks_overlap and not folder.declares_order:
+        # The largest comes first, so that an organ does not cover its tumour.
+        totals = np.sum([case.measurement.voxels for case in cases], axis=0)
+        labels = [labels[index] for index in np.argsort(-totals, kind="stable")]
+    return Statistics(
+        format=folder.format,
+        cases=len(cases),
+        patients=_patients(cases),
+        spacing=percentile(spacings, 50),
+        fine_spacing=percentile(spacings, 10),
+        coarse_spacing=percentile(spacings, 90),
+        extent=percentile([case.measurement.extent for case in cases], 50),
+        nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
+        channels=tuple(_channel(name, index, cases, min_cases) for index, name in enumerate(channels)),
+        labels=tuple(label for label in labels if _may_be_named(folder, label.name, cases, min_holders)),
+        overlapping=declares_overlap or masks_overlap,
+        sided_axes=_sided_axes(cases, min_cases),
+    )
+
+
+def percentile(rows: Sequence[Sequence[float]], percent: float) -> tuple[float, ...]:
+    """Return a percentile of each column, rounded."""
+    return tuple(_rounded(value, value) for value in np.percentile(rows, percent, axis=0).tolist())
+
+
+def _rounded(value: float, scale: float) -> float:
+    """Round to the decimal place that leaves `scale` three digits."""
+    if scale == 0:
+        return 0.0
+    return round(value, _DIGITS - 1 - math.floor(math.log10(abs(scale)))) or 0.0
+
+
+def _patients(cases: Iterable[MeasuredCase]) -> int:
+    return len({case.patient for case in cases})
+
+
+def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> ChannelStatistics:
+    calibrated = [case for case in cases if case.measurement.channels[index].scale.fits_ct]
+    hounsfield = is_ct(name) and 2 * len(calibrated) > len(cases)
+    if hounsfield and _patients(calibrated) >= min_cases:
+        # One scan without its intercept would widen the window of all sites.
+        cases = calibrated
+    channels = [case.measurement.channels[index] for case in cases]
+    if _patients(case for case, each in zip(cases, channels, strict=True) if each.labelled) >= min_cases:
+        parts = [each.labelled for each in channels if each.labelled]
+    else:
+        parts = [each.whole for each in channels]
+    means = [part.mean for part in parts]
+    mean = float(np.mean(means))
+    std = math.sqrt(np.mean([part.variance for part in parts]) + np.var(means))
+    quantiles = np.concatenate([part.quantiles for part in parts], dtype=np.float64)
+    lower, upper = np.percentile(quantiles, [0.5, 99.5]).tolist()
+    scale = std or mean
+    # Among MRI of very different ranges the lower end is far below the deviation, and would be rounded to 0.
+    lower_scale = min(scale, lower) if lower > 0 else scale
+    return ChannelStatistics(
+        name=name,
+        hounsfield=hounsfield,
+        mean=_rounded(mean, scale),
+        std=_rounded(std, scale),
+        lower=min(_rounded(lower, lower_scale), _rounded(upper, scale)),
+        upper=_rounded(upper, scale),
+    )
+
+
+def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> LabelStatistics:
+    containing = [case for case in cases if case.measurement.voxels[index]]
+    is_rare = 0 < _patients(containing) < min_cases
+    return LabelStatistics(
+        name=name,
+        value=folder.label_values[name],
+        drawn=name not in folder.undrawn,
+        cases=None if is_rare else len(containing),
+    )
+
+
+def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:
+    """A name that comes from the files of few patients may be that of one of them."""
+    holders = folder.named_by.get(name)
+    return holders is None or _patients(case for case in cases if case.name in holders) >= min_cases
+
+
+def _sided_axes(cases: Sequence[MeasuredCase], min_cases: int) -> tuple[int, ...]:
+    """Return the axes along which two labels of similar size lie side by side, in one order for most patients."""
+    count = len(cases[0].measurement.voxels)
+    together = np.zeros((count, count, 1), np.int32)
+    similar = np.zeros((count, count, 1), np.int32)
+    ordered = np.zeros((count, count, 3), np.int32)
+    # Each patient counts once, with the case that shows most labels.
+    ranked = sorted(cases, key=lambda case: int(np.count_nonzero(case.measurement.voxels)))
+    for each in {case.patient: case.measurement for case in ranked}.values():
+        present = np.flatnonzero(each.voxels)
+        pairs = np.ix_(present, present)
+        ratios = np.divide.outer(each.voxels[present], each.voxels[present])
+        together[pairs] += 1
+        similar[pairs] += (np.maximum(ratios, ratios.T) <= _SIMILAR_SIZE)[..., None]
+        ordered[pairs] += lies_before(each, present.tolist())
+    is_sided = (ordered >= min_cases) & (ordered >= _CONSISTENT * together) & (2 * similar >= together)
+    return tuple(np.flatnonzero(is_sided.any(axis=(0, 1))).tolist())
+
+
+def lies_before(measurement: Measurement, labels: list[int]) -> NDArray[np.bool_]:
+    """Return whether one label lies clear of another, and mainly along that axis: (labels, labels, 3)."""
+    centres = measurement.centres[labels]
+    spreads = measurement.spreads[labels]
+    offsets = centres[None] - centres[:, None]
+    is_clear = offsets > spreads[None] + spreads[:, None]
+    is_main = offsets >= 0.8 * np.abs(offsets).max(axis=2, keepdims=True)
+    return np.asarray(is_clear & is_main)

@@ -1,0 +1,52 @@
+"""Choose how training crops are drawn and changed."""
+
+from __future__ import annotations
+
+from fedward_autoconfig.draft import ConfigurationError, Draft
+from fedward_autoconfig.geometry import Geometry
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.sides import sided_axes
+
+_AXES = {2: ("horizontal", "vertical"), 3: ("left-right", "front-back", "foot-head")}
+_QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "noise": 0.0, "intensity": 0.1}
+_FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+
+
+def choose_mirror(draft: Draft, pool: Pool) -> None:
+    """Choose `training.mirror`: never an axis along which labels differ by their side."""
+    axes = range(pool.dimensions)
+    names = {label.name for site in pool.sites.values() for label in site.labels}
+    sided = set(sided_axes(names.union(draft.get("data.regions") or ())))
+    if sided and pool.dimensions == 2:
+        sided = set(axes)  # a 2D image does not record how the body lies in it
+    sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
+
+    mirror = [axis for axis in axes if axis not in sided]
+    reason = "no label belongs to one side"
+    if draft.is_quick:
+        mirror = []
+        reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"
+    elif sided:
+        directions = " and ".join(_AXES[pool.dimensions][axis] for axis in sorted(sided))
+        reason = f"{directions} mirroring could swap labels that belong to one side"
+    if not set(draft.choose("training.mirror", mirror, reason)) <= set(axes):
+        raise ConfigurationError("training.mirror names axis 2, which 2D images do not have; use 0 and 1")
+
+
+def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
+    """Choose `training.augmentation` and `training.foregroundFraction`."""
+    if draft.is_quick or draft.is_private:
+        settings = _QUICK
+        reason = "a short training hardly overfits, so only contrast and brightness vary"
+    else:
+        settings = _FULL
+        reason = "a long training overfits without varied geometry and intensities"
+    draft.choose("training.augmentation", settings, reason)
+    for name, value in settings.items():  # completes an augmentation of which the user set a part
+        draft.choose(f"training.augmentation.{name}", value, reason)
+
+    if draft.is_quick and geometry.crops_per_scan > 2:
+        reason = "a crop shows a part of a scan, and a short training must meet small regions often"
+        draft.choose("training.foregroundFraction", 0.5, reason)
+    else:
+        draft.choose("training.foregroundFraction", 0.33, "a third of the crops is sure to show a region")

@@ -1,0 +1,75 @@
+"""Choose the input channels, and how their intensities are scaled."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.statistics import ChannelStatistics
+from fedward_protocol.plan import Normalization
+
+_MASKED_BELOW = 0.75
+"""Share of a scan within the box of non-zero voxels below which its background counts as removed, as in nnU-Net."""
+_NARROWEST_WINDOW = 50.0
+"""Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
+
+
+def choose_channels(draft: Draft, pool: Pool) -> int:
+    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
+    found = {name: {channel_name(each.name): each for each in site.channels} for name, site in pool.sites.items()}
+    declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
+    modalities = draft.choose("data.modalities", declared, "the channels of the sites' data sets")
+    wanted = [channel_name(name) for name in modalities]
+    if len(set(wanted)) < len(wanted):
+        raise ConfigurationError("data.modalities names the same channel twice; remove one")
+    for site, channels in found.items():
+        if missing := [name for name in wanted if name not in channels]:
+            raise ConfigurationError(
+                f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; name the channels alike in "
+                "each dataset.json, or set data.modalities to those that all sites have"
+            )
+
+    methods = []
+    reasons: dict[str, list[str]] = {}
+    for name in wanted:
+        method, reason = _normalization(draft, pool, {site: channels[name] for site, channels in found.items()})
+        methods.append(method)
+        reasons.setdefault(reason, []).append(name)
+    summary = "; ".join(f"{show_names(names)}: {reason}" for reason, names in reasons.items())
+    if len(draft.choose("training.normalization", methods, summary)) != len(wanted):
+        raise ConfigurationError(f"training.normalization needs one entry for each channel: {show_names(wanted)}")
+    return len(wanted)
+
+
+def _normalization(draft: Draft, pool: Pool, channel: Mapping[str, ChannelStatistics]) -> tuple[dict[str, Any], str]:
+    uncalibrated = [site for site, each in channel.items() if not each.hounsfield]
+    if not uncalibrated and draft.is_private:
+        fixed = Normalization(method="window").model_dump()
+        return fixed, "Hounsfield units, in a fixed window because ε does not cover measured intensities"
+    if not uncalibrated:
+        return _window(pool, channel), "Hounsfield units at every site, in the range of the labelled regions"
+    reason = "no calibrated unit"
+    if len(uncalibrated) < len(channel):
+        reason = f"not in Hounsfield units at {show_names(uncalibrated)}"
+    if pool.nonzero_fraction < _MASKED_BELOW:
+        return {"method": "nonzero"}, f"{reason}, so each scan is scaled by itself, without its empty background"
+    return {"method": "zscore"}, f"{reason}, so each scan is scaled by itself"
+
+
+def _window(pool: Pool, channel: Mapping[str, ChannelStatistics]) -> dict[str, Any]:
+    """Return a window that covers every site's regions: a mean of the ends would clip a site with contrast agent."""
+    shares = [(pool.sites[site].cases / pool.cases, each) for site, each in channel.items()]
+    for site, each in channel.items():
+        if max(abs(each.lower), abs(each.upper), abs(each.mean), each.std) > 1e9:
+            raise ConfigurationError(f"{site} reports impossible Hounsfield units; run `fedward data check` there")
+    mean = sum(share * each.mean for share, each in shares)
+    variance = sum(share * (each.std**2 + (each.mean - mean) ** 2) for share, each in shares)
+    lower = min(mean - _NARROWEST_WINDOW / 2, *(each.lower for each in channel.values()))
+    upper = max(mean + _NARROWEST_WINDOW / 2, *(each.upper for each in channel.values()))
+    std = max(math.sqrt(variance), _NARROWEST_WINDOW / 5)
+    values = {"lower": lower, "upper": upper, "mean": mean, "std": std}
+    return {"method": "window", **{name: round(value, 1) for name, value in values.items()}}

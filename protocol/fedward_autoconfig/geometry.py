@@ -1,0 +1,169 @@
+"""Choose spacing, patch, network and batch size within the budgets of memory and arithmetic."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
+from fedward_autoconfig.networks import choose_network, dynunet, required_patch, topology_for
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.topology import Size
+
+_FEATURES_PER_GIB = {2: 127.5e6, 3: 140e6}
+"""Values in the feature maps of a batch, by dimensions: nnU-Net's calibration for mixed precision."""
+_LARGEST_PATCH = {2: 2048**2, 3: 256**3}
+_QUICK_CROP_WORK = {2: 0.7e9, 3: 1.5e9}
+"""Most arithmetic for one crop at quick effort, so that the budget lasts for enough steps."""
+_QUICK_CROPS_PER_SCAN = 8
+"""Larger scans are resampled at quick effort: a crop of a volume then spans half of each axis."""
+_THICK = 3
+"""Ratio of spacings above which slices count as thick."""
+_SMALLEST_BATCH = 2
+
+# The limits of the plan's fields.
+_LONGEST_EDGE = 2048
+_COARSEST_SPACING = 100.0
+_LARGEST_BATCH = 256
+
+
+@dataclass(frozen=True, slots=True)
+class Geometry:
+    """The size of a training step.
+
+    Attributes:
+        shape: voxels of the median scan after resampling.
+        patch: voxels of a crop.
+        batch_size: crops in a step.
+        outputs: of the network.
+        crop_work: cost of training on one crop, see `Topology.work`.
+    """
+
+    shape: Size
+    patch: Size
+    batch_size: int
+    outputs: int
+    crop_work: float
+
+    @property
+    def crops_per_scan(self) -> float:
+        """How many crops cover the median scan."""
+        return math.prod(max(1.0, length / crop) for length, crop in zip(self.shape, self.patch, strict=True))
+
+
+def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> Geometry:
+    """Choose `training.spacing`, `training.patch`, `model.network` and `training.batchSize`."""
+    for field in ("training.patch", "training.spacing"):
+        if draft.get(field) is not None and len(draft.get(field)) != pool.dimensions:
+            raise ConfigurationError(f"the data are {pool.dimensions}D, so {field} needs {pool.dimensions} numbers")
+    if required := required_patch(draft, pool.dimensions):
+        draft.choose("training.patch", required, "the img_size of the network")
+    capacity = memory_gib * _FEATURES_PER_GIB[pool.dimensions]
+    if draft.is_quick or draft.get("training.amp") is False:
+        capacity /= 2  # single precision
+
+    def patch_at(spacing: Sequence[float]) -> Size:
+        return tuple(draft.get("training.patch") or _largest_patch(draft, pool, spacing, channels, outputs, capacity))
+
+    spacing, reason = _native_spacing(pool)
+    if draft.is_quick:
+        most_voxels = _QUICK_CROPS_PER_SCAN * math.prod(patch_at(spacing))
+        if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
+            reason = f"coarser than the scans' {show_size(spacing)}, so that a small patch shows enough of a scan"
+            spacing = _coarsen(pool, spacing, most_voxels)
+    spacing = draft.choose("training.spacing", spacing, reason)
+
+    shape = pool.shape(spacing)
+    budget = "a short training on a CPU" if draft.is_quick else f"{memory_gib:g} GiB"
+    reason = f"as much of the median scan ({show_size(shape)} voxels) as fits the network and {budget}"
+    patch = tuple(draft.choose("training.patch", patch_at(spacing), reason))
+    topology = choose_network(draft, patch, spacing)
+
+    fitting = capacity / topology.features(patch, outputs)
+    available = pool.cases * math.prod(shape) / math.prod(patch)
+    batch_size, reason = _batch_size(draft, pool, fitting, available)
+    batch_size = draft.choose("training.batchSize", batch_size, reason)
+    return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs))
+
+
+def _native_spacing(pool: Pool) -> tuple[list[float], str]:
+    spacing = list(pool.spacing)
+    reason = f"the median of {pool.cases} cases"
+    *plane, across = sorted(range(pool.dimensions), key=lambda axis: spacing[axis])
+    shape = pool.shape(spacing)
+    are_thick = all(spacing[across] > _THICK * spacing[axis] for axis in plane)
+    are_few = all(_THICK * shape[across] < shape[axis] for axis in plane)
+    if pool.dimensions == 3 and are_thick and are_few:
+        spacing[across] = max(pool.fine_spacing[across], spacing[plane[-1]])
+        reason += "; across the thick slices the 10th percentile, so that few scans lose slices"
+    return [min(float(f"{step:.6g}"), _COARSEST_SPACING) for step in spacing], reason
+
+
+def _coarsen(pool: Pool, spacing: list[float], most_voxels: int) -> list[float]:
+    """Enlarge the finest spacings first, until the median scan has at most so many voxels."""
+    while math.prod(pool.shape(spacing)) > most_voxels and min(spacing) < _COARSEST_SPACING:
+        finest = min(float(f"{1.02 * min(spacing):.3g}"), _COARSEST_SPACING)
+        spacing = [max(step, finest) for step in spacing]
+    return spacing
+
+
+def _largest_patch(
+    draft: Draft, pool: Pool, spacing: Sequence[float], channels: int, outputs: int, capacity: float
+) -> Size:
+    # DP-SGD computes one patient at a time, whatever the batch size.
+    crops = _SMALLEST_BATCH if draft.is_private else draft.get("training.batchSize") or _SMALLEST_BATCH
+    fitting = None
+    for view in _shrinking_views(pool.shape(spacing), spacing):
+        patch = _accepted_patch(draft, view, spacing)
+        features = crops * topology_for(draft, patch, spacing).features(patch, outputs)
+        if max(patch) > _LONGEST_EDGE or features > capacity:
+            continue
+        fitting = patch
+        # A heavier network of the user's gets fewer steps, not a patch that is too small to learn from.
+        work = dynunet(draft, {}, patch, spacing, exact=False).work(patch, channels, outputs)
+        if not draft.is_quick or work <= _QUICK_CROP_WORK[pool.dimensions]:
+            break
+    if fitting is None:
+        raise ConfigurationError(
+            f"no patch for this network fits the memory in batches of {crops}; raise model.auto.memory, or lower "
+            "training.batchSize"
+        )
+    return fitting
+
+
+def _shrinking_views(shape: Size, spacing: Sequence[float]) -> Iterator[Size]:
+    """Yield ever smaller sizes that tend to the scan's proportions, starting from its part within a large cube."""
+    cube_mm = (_LARGEST_PATCH[len(shape)] * math.prod(spacing)) ** (1 / len(shape))
+    view = [min(length, math.ceil(cube_mm / step), _LONGEST_EDGE) for length, step in zip(shape, spacing, strict=True)]
+    yield tuple(view)
+    while long_axes := [axis for axis, length in enumerate(view) if length > 8]:
+        best_covered = max(long_axes, key=lambda axis: view[axis] / shape[axis])
+        view[best_covered] -= max(1, view[best_covered] // 32)
+        yield tuple(view)
+
+
+def _accepted_patch(draft: Draft, view: Size, spacing: Sequence[float]) -> Size:
+    """Round a size up to one that the network accepts; at quick effort rather down, since padding costs steps."""
+    multiples = topology_for(draft, view, spacing, exact=False).multiples
+    slack = 2 / 3 if draft.is_quick else 0
+    deepest = [max(1, math.ceil(length / multiple - slack)) for length, multiple in zip(view, multiples, strict=True)]
+    if max(deepest) == 1:
+        deepest[view.index(max(view))] = 2  # normalisation needs more than one voxel
+    return tuple(length * multiple for length, multiple in zip(deepest, multiples, strict=True))
+
+
+def _batch_size(draft: Draft, pool: Pool, fitting: float, available: float) -> tuple[int, str]:
+    """Return a batch size and its reason, from the crops that fit the memory and those that the data hold."""
+    if draft.is_private:
+        patients = min(site.patients for site in pool.sites.values())
+        size = max(_SMALLEST_BATCH, min(patients // 5, 16 if draft.is_quick else 64))
+        return size, "larger batches dilute the noise; up to a fifth of the smallest site's patients"
+    if fitting < 1:
+        return 1, "even one crop of this patch may not fit the memory"
+    if fitting < _SMALLEST_BATCH:
+        return 1, "two crops of this patch do not fit the memory"
+    if draft.is_quick:
+        return _SMALLEST_BATCH, "small batches give the most steps for the arithmetic"
+    size = max(_SMALLEST_BATCH, min(math.floor(fitting), round(available / 20), _LARGEST_BATCH))
+    return size, "as many crops as fit the memory, up to a twentieth of all data"

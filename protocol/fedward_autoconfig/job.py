@@ -1,0 +1,82 @@
+"""Apply the rules of automatic configuration, each after those that it depends on."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from pydantic import ValidationError
+
+from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
+from fedward_autoconfig.channels import choose_channels
+from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
+from fedward_autoconfig.geometry import choose_geometry
+from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.regions import choose_regions
+from fedward_autoconfig.schedule import choose_schedule
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
+
+
+@dataclass(frozen=True, slots=True)
+class Configuration:
+    """An explicit spec as camelCase JSON, and the settings in it that were derived."""
+
+    spec: dict[str, Any]
+    choices: tuple[Choice, ...]
+
+
+def configure(
+    statistics: Mapping[str, Statistics], given: Mapping[str, Any], *, effort: Effort, memory_gib: float = 8
+) -> Configuration:
+    """Complete a job of the built-in segmentation task.
+
+    Args:
+        statistics: by site; their order does not matter.
+        given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
+        effort: "quick" for minutes on a CPU, "full" for the best model on GPUs.
+        memory_gib: memory for a training step at each site.
+
+    Raises:
+        ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
+    """
+    if effort not in ("quick", "full"):
+        raise ConfigurationError(f"model.auto.effort is {effort!r}; set it to quick or full")
+    if not 0 < memory_gib < math.inf:
+        raise ConfigurationError("model.auto.memory must be more than 0, such as 8Gi")
+    draft = Draft(given, effort)
+    _check(draft)
+    (draft.get("model") or {}).pop("auto", None)
+
+    pool = pool_sites(statistics)
+    channels = choose_channels(draft, pool)
+    outputs = choose_regions(draft, pool)
+    geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
+    choose_mirror(draft, pool)
+    choose_augmentation(draft, geometry)
+    choose_schedule(draft, pool, geometry)
+    return Configuration(draft.spec, tuple(draft.choices))
+
+
+def _check(draft: Draft) -> None:
+    """Check the given fields that the rules compute with."""
+    for source in ("model.script", "model.bundle"):
+        if draft.get(source) is not None:
+            raise ConfigurationError(f"model.auto configures only the built-in task; remove it, or remove {source}")
+    sections: dict[str, type[Frozen]] = {
+        "model.network": Network,
+        "data": Data,
+        "training": Training,
+        "evaluation": Evaluation,
+    }
+    for field, section in sections.items():
+        if draft.get(field) is None:
+            continue
+        try:
+            section.model_validate(draft.get(field))
+        except ValidationError as error:
+            first = error.errors()[0]
+            path = ".".join([field, *map(str, first["loc"])])
+            raise ConfigurationError(f"{path}: {first['msg']}") from error

@@ -1,0 +1,153 @@
+"""Choose what is segmented: regions, their values in a label map, activation and loss."""
+
+from __future__ import annotations
+
+import itertools
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.datasets.label_values import matching_labels, paint_regions
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.plan import MOST_METRICS, needed_metrics
+
+_LONGEST_NAME = 32
+_BRATS_LABELS = {"wt": ("whole tumour", "oedema"), "tc": ("tumour core", "core"), "et": ("enhancing",)}
+"""Names of the label that stays visible of each region when the next one is painted over it."""
+_WITHOUT_DECOMPOSITION = str.maketrans({"ß": "ss", "æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ı": "i"})
+
+Regions = Mapping[str, Sequence[str]]
+
+
+def choose_regions(draft: Draft, pool: Pool) -> int:
+    """Choose the regions and what follows from them, and return the number of the network's outputs."""
+    regions: Regions | None = draft.get("data.regions")
+    if regions is None and any(site.format.startswith("brats") for site in pool.sites.values()):
+        values = _brats_values(pool)
+        share_labels = True
+    else:
+        regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
+        _check_labels(regions, pool)
+        values = _painted_values(regions, pool)
+        share_labels = any(_share_labels(regions, site) for site in pool.sites.values())
+
+    painted: list[dict[str, Any]] = [{"region": region, "value": value} for region, value in values.items()]
+    painted = draft.choose("data.labelValues", painted, f"as in the label maps of {next(iter(pool.sites))}")
+    if unknown := [each["region"] for each in painted if each["region"] not in values]:
+        raise ConfigurationError(f"data.labelValues names {show_names(unknown)}; the regions are {show_names(values)}")
+
+    labels_overlap = len(values) > 1 and any(site.overlapping for site in pool.sites.values())
+    if share_labels or labels_overlap:
+        activation = draft.choose("training.activation", "sigmoid", "a voxel can lie in several regions")
+    else:
+        activation = draft.choose("training.activation", "softmax", "the regions exclude each other")
+    if share_labels and activation == "softmax":
+        raise ConfigurationError("the regions overlap, which softmax cannot predict; remove training.activation")
+    draft.choose("training.loss", "DiceCE", "Dice weighs small regions, and cross-entropy keeps training stable")
+
+    metrics = needed_metrics(len(values))
+    if metrics > MOST_METRICS:
+        draft.choose("evaluation.maxMetrics", metrics, f"Dice and HD95 of {len(values)} regions, and their summaries")
+    return len(values) + 1 if activation == "softmax" else len(values)
+
+
+def _find(names: Sequence[str], site: Statistics) -> list[LabelStatistics]:
+    wanted = set(map(label_name, names))
+    return [label for label in site.labels if label_name(label.name) in wanted]
+
+
+def _declared(pool: Pool) -> Regions:
+    """Return a region for each label, in the spelling of the largest site."""
+    drawn = {label.name for site in pool.sites.values() for label in site.labels if label.drawn}
+    drawn.discard("ignore")
+    if not drawn:
+        raise ConfigurationError('no site has drawn a label; list them under "labels" in dataset.json')
+    _check_labels({"all": sorted(drawn)}, pool)
+    labels = _find(sorted(drawn), pool.largest_site)
+    everywhere = set.intersection(*({label.name for label in site.labels} for site in pool.sites.values()))
+    # Synonyms such as necrosis and non-enhancing tumour stay apart only if every site tells them apart.
+    merged = {label_name(name) for name in drawn - everywhere}
+    groups: dict[str, list[LabelStatistics]] = {}
+    for label in labels:
+        spelling = label_name(label.name)
+        groups.setdefault(spelling if spelling in merged else label.name, []).append(label)
+    for site in pool.sites.values():
+        for spelling in merged:
+            # A site that has several synonyms uses only those that the region lists.
+            if len(synonyms := _find([spelling], site)) > 1:
+                groups[spelling] += synonyms
+    members = [list(dict.fromkeys(label.name for label in group)) for group in groups.values()]
+    names = _region_names([group[0] for group in groups.values()])
+    return dict(zip(names, members, strict=True))
+
+
+def _painted_values(regions: Regions, pool: Pool) -> dict[str, int]:
+    """Return the largest site's values. Only a site whose labels overlap shows which must cover which."""
+
+    def at(site: Statistics) -> dict[str, int]:
+        return paint_regions(regions, {label.name: label.value for label in site.labels})
+
+    values = at(pool.largest_site)
+    ordering = next((site for site in pool.sites.values() if site.overlapping), pool.largest_site)
+    return {region: values[region] for region in at(ordering)}
+
+
+def _share_labels(regions: Regions, site: Statistics) -> bool:
+    declared = {label.name for label in site.labels}
+    used = [label for names in regions.values() for label in matching_labels(names, declared)]
+    return len(set(used)) < len(used)
+
+
+def _check_labels(regions: Regions, pool: Pool) -> None:
+    wanted = {name: label_name(name) for names in regions.values() for name in names}
+    for site, statistics in pool.sites.items():
+        declared = [label.name for label in statistics.labels]
+        known = set(map(label_name, declared))
+        if missing := [name for name, spelling in wanted.items() if spelling not in known]:
+            raise ConfigurationError(
+                f"{site} has no label {show_names(missing)}, only {show_names(declared)}; name the labels alike in "
+                "each dataset.json, declare there those that a site has not drawn, or set data.regions to labels that "
+                "all sites have"
+            )
+
+
+def _region_names(labels: Sequence[LabelStatistics]) -> list[str]:
+    """Return valid names that differ in more than case; the label's value tells apart those that would not."""
+    stems = [_ascii_name(label) for label in labels]
+    counts = Counter(stem.lower() for stem in ["background", *stems])
+    taken = set(counts)
+    names = []
+    for stem, label in zip(stems, labels, strict=True):
+        name = stem
+        if counts[stem.lower()] > 1:
+            suffixes = (f"_{number}" for number in itertools.count(label.value))
+            candidates = (stem[: _LONGEST_NAME - len(suffix)] + suffix for suffix in suffixes)
+            name = next(each for each in candidates if each.lower() not in taken)
+            taken.add(name.lower())
+        names.append(name)
+    return names
+
+
+def _ascii_name(label: LabelStatistics) -> str:
+    letters = unicodedata.normalize("NFKD", label.name.translate(_WITHOUT_DECOMPOSITION))
+    unaccented = "".join(letter for letter in letters if not unicodedata.combining(letter))
+    name = re.sub(r"[^A-Za-z0-9_.-]+", "_", unaccented).strip("_.-")
+    if not name[:1].isalpha():
+        name = f"label_{name or label.value}"
+    return name[:_LONGEST_NAME]
+
+
+def _brats_values(pool: Pool) -> dict[str, int]:
+    for name, site in pool.sites.items():
+        if not all(_find(labels, site) for labels in _BRATS_LABELS.values()):
+            declared = show_names(label.name for label in site.labels)
+            raise ConfigurationError(
+                f"the job has BraTS data, but the labels of {name} are {declared}; leave that site out, or set "
+                "data.regions to labels that all sites have"
+            )
+    return {region: _find(labels, pool.largest_site)[0].value for region, labels in _BRATS_LABELS.items()}

@@ -1,0 +1,164 @@
+"""Choose the optimiser, and the length and number of rounds."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.geometry import Geometry
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.plan import Data
+
+_QUICK_WORK = 4.2e12
+"""Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
+_FULL_STEPS = 250_000
+"""Steps of all sites together at full effort: as many as nnU-Net takes."""
+_PRIVATE_EPOCHS = 50
+"""With differential privacy, each further epoch adds noise or ε."""
+_EVALUATION_SHARE = 0.1
+"""Of the training's arithmetic, for the evaluations before the last."""
+_SCORING_WORK = 20
+"""For each output and voxel of the original grid: resampling and metrics."""
+_MOST_EPOCHS = 1000
+_MOST_MOMENTUM = 0.6
+_MOMENTUM_ROUNDS = 15
+"""In fewer rounds, momentum at the server has no time to settle."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Recipe:
+    """The constants of an effort.
+
+    Attributes:
+        learning_rate: of Adam and AdamW.
+        decay: of the learning rate.
+        passes: most times that the crops cover the data; it shortens the training of small data sets.
+        rounds: their number, if that leaves `round_steps` for each.
+        round_steps: fewest steps of the largest site in a round.
+        work_per_second: of a slow machine, for the deadline.
+    """
+
+    learning_rate: float
+    decay: str
+    passes: int
+    rounds: int
+    round_steps: int
+    work_per_second: float
+
+
+_RECIPES = {
+    "quick": _Recipe(learning_rate=5e-3, decay="cosine", passes=100, rounds=30, round_steps=20, work_per_second=3e9),
+    "full": _Recipe(
+        learning_rate=1e-3, decay="polynomial", passes=3000, rounds=500, round_steps=50, work_per_second=5e11
+    ),
+}
+
+
+def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
+    """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
+    recipe = _RECIPES[draft.effort]
+    held_out = draft.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
+    held_out += draft.get("data.testFraction") or 0
+    sizes = [site.patients if draft.is_private else site.cases for site in pool.sites.values()]
+    samples = [max(1, round(size * (1 - held_out))) for size in sizes]
+    epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
+
+    total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
+    steps = _choose_round_length(draft, recipe, epoch_steps, total_steps)
+    rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
+    rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
+
+    _choose_optimizer(draft, recipe)
+    if draft.is_quick and draft.get("training.amp") is not False:
+        draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
+    _choose_aggregation(draft, samples, steps, rounds)
+    draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
+
+    training_work = sum(steps) * geometry.batch_size * geometry.crop_work
+    evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(pool, geometry)
+    every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds))
+    draft.choose("evaluation.every", every, "as often as evaluation stays a small part of the work")
+
+    seconds = (training_work + evaluation_work) / recipe.work_per_second
+    hours = min(math.ceil(5 * seconds / 3600), 9999)
+    machine = "CPU core" if draft.is_quick else "GPU"
+    draft.choose("rounds.deadline", f"{hours}h", f"ample for a round even if all sites share one slow {machine}")
+
+
+def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int) -> tuple[float, str]:
+    """Return the steps of all sites in the whole job, and what limits them."""
+    epoch = samples / geometry.batch_size
+    limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
+    if draft.is_quick:
+        affordable = _QUICK_WORK / (geometry.batch_size * geometry.crop_work)
+        limits.append((affordable, "the budget of a short training on two CPU cores"))
+    else:
+        limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
+    if draft.is_private:
+        limits.append((_PRIVATE_EPOCHS * epoch, "more would cost privacy or need more noise"))
+    return min(limits)
+
+
+def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], total_steps: float) -> list[int]:
+    """Choose `localEpochs` or `localSteps` unless one is given, and return each site's steps in a round."""
+    if draft.get("training.localEpochs") is None and draft.get("training.localSteps") is None:
+        round_steps = total_steps / recipe.rounds
+        epochs = round_steps / sum(epoch_steps)
+        if draft.is_private:
+            uses_epochs = total_steps >= 5 * sum(epoch_steps)
+            reason = "the patients of small and of large sites are used equally often"
+        else:
+            uses_epochs = draft.is_quick and epochs >= 1 / 3
+            reason = "each site works in proportion to its cases, and the models are averaged often"
+        if uses_epochs:
+            fewest = math.ceil(recipe.round_steps / max(epoch_steps)) if not draft.is_private else 1
+            draft.choose("training.localEpochs", min(max(fewest, round(epochs)), _MOST_EPOCHS), reason)
+        else:
+            site_steps = total_steps / len(epoch_steps)
+            fewest = min(recipe.round_steps, math.ceil(site_steps / 5))
+            reason = "the same at every site, so that none waits and the models are averaged often"
+            draft.choose("training.localSteps", max(fewest, round(site_steps / recipe.rounds)), reason)
+    return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
+
+
+def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
+    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
+    if name == "SGD":
+        draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
+    elif draft.get("model.network.name") in ("SwinUNETR", "UNETR"):
+        draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
+    elif draft.get("model.initial") is not None:
+        draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
+    else:
+        draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
+    draft.choose("training.optimizer.weightDecay", 0.01 if name == "AdamW" else 3e-5, f"usual for {name}")
+    draft.choose("training.optimizer.schedule", recipe.decay, "small last steps let the sites' models converge")
+
+
+def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> None:
+    """Choose momentum at the server (Hsu et al., 2019) for a short training.
+
+    An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
+    the advance by 1 / (1 - β).
+    """
+    filters = {each.get("name") for each in draft.get("privacy.filters") or ()}
+    has_noise = draft.is_private or not filters.isdisjoint({"gaussianNoise", "svt"})
+    # Momentum can carry the running variances of batch normalisation below zero.
+    norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
+    has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
+    if not draft.is_quick or has_noise or not has_instance_norm or rounds < _MOMENTUM_ROUNDS:
+        return
+    mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
+    momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
+    if momentum > 0:
+        reason = "averaging shortens the progress of a round; momentum makes up for it"
+        draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, reason)
+
+
+def _evaluation_work(pool: Pool, geometry: Geometry) -> float:
+    """Return the cost of one case: windows that overlap by half, each a third of a training crop, and its scores."""
+    along_axes = zip(geometry.shape, geometry.patch, strict=True)
+    windows = math.prod(max(1, math.ceil(2 * length / crop) - 1) for length, crop in along_axes)
+    scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
+    return windows * geometry.crop_work / 3 + scoring

@@ -1,6 +1,0 @@
-"""Automatic configuration: an explicit job from the sites' statistics and a budget, in plain Python."""
-
-from fedward_protocol.configuration.draft import Choice, ConfigurationError, Effort
-from fedward_protocol.configuration.job import Configuration, configure
-
-__all__ = ["Choice", "Configuration", "ConfigurationError", "Effort", "configure"]

@@ -1,0 +1,179 @@
+"""Find differences between the data sets of sites that harm a common model."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
+
+SPACING_RATIO = 1.5
+"""Spacings that differ by more than this factor along an axis show anatomy at different scales."""
+_CONTRAST = 150.0
+"""Hounsfield units by which a contrast agent may shift the mean of an organ."""
+
+_Sites = Mapping[str, Statistics]
+_Labels = list[dict[str, LabelStatistics]]
+"""Each label by the sites that declare it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A warning about several sites.
+
+    Attributes:
+        sites: sorted; those that lack something, or all that were compared where none is at fault.
+    """
+
+    code: NoticeCode
+    sites: tuple[str, ...]
+    message: str
+    remedy: str
+
+
+def compare_sites(statistics: Mapping[str, Statistics]) -> list[Difference]:
+    """Compare dimensions, spacing, channels, intensities and labels. The order of the sites has no effect."""
+    sites = dict(sorted(statistics.items()))
+    if len(sites) < 2:
+        return []
+    by_name: dict[str, dict[str, LabelStatistics]] = defaultdict(dict)
+    for site, each in sites.items():
+        for label in each.labels:
+            by_name[label_name(label.name)][site] = label
+    is_brats = all(each.format.startswith("brats") for each in sites.values())
+    if is_brats:  # The releases differ in their values and in the cavity, which is no part of the tumour.
+        by_name.pop("cavity", None)
+    labels = list(by_name.values())
+    return [
+        *_grids(sites),
+        *_channels(sites),
+        *_label_names(sites, labels),
+        *_label_values([] if is_brats else labels),
+        *_label_use(labels),
+        *_overlap(sites),
+    ]
+
+
+def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
+    """Join the first names, and count the others."""
+    everything = list(names)
+    shown = separator.join(everything[:most])
+    return shown if len(everything) <= most else f"{shown} and {len(everything) - most} more"
+
+
+def per_axis(numbers: Iterable[float]) -> str:
+    """Format a spacing or size: 0.7 × 0.7 × 5."""
+    return " × ".join(f"{number:g}" for number in numbers)
+
+
+def _by_site(values: Mapping[str, str]) -> str:
+    """Format a value of each site: "2D at east, north; 3D at south"."""
+    groups = defaultdict(list)
+    for site, value in values.items():
+        groups[value].append(site)
+    return listed((f"{value} at {listed(sites)}" for value, sites in groups.items()), separator="; ")
+
+
+def _grids(sites: _Sites) -> Iterator[Difference]:
+    dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
+    if len(set(dimensions.values())) > 1:
+        remedy = "Train separate jobs, or export the volumes as slices."
+        yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
+        return
+    axes = zip(*(each.spacing for each in sites.values()), strict=True)
+    if any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
+        spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
+        remedy = "Set training.spacing to resample all scans to one spacing; model.auto does that for you."
+        yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), f"the spacing is {_by_site(spacings)}", remedy)
+
+
+def _channels(sites: _Sites) -> Iterator[Difference]:
+    channels: dict[str, dict[str, ChannelStatistics]] = defaultdict(dict)
+    for site, each in sites.items():
+        for channel in each.channels:
+            channels[channel.name][site] = channel
+    lacking = tuple(site for site in sites if any(site not in found for found in channels.values()))
+    if lacking:
+        names = {site: " + ".join(sorted(channel.name for channel in each.channels)) for site, each in sites.items()}
+        remedy = "Give equal channels one name in dataset.json, or set data.modalities to those that all sites have."
+        yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
+    for name, found in channels.items():
+        yield from _intensities(name, found)
+
+
+def _intensities(name: str, sites: Mapping[str, ChannelStatistics]) -> Iterator[Difference]:
+    # Other channels are scaled scan by scan, so their range does not matter: in MRI it varies by powers of ten.
+    calibrated = {site: channel for site, channel in sites.items() if channel.hounsfield}
+    if not calibrated:
+        return
+    if others := tuple(site for site in sites if site not in calibrated):
+        message = f"channel {name} holds Hounsfield units at {listed(calibrated)}, but not at {listed(others)}"
+        remedy = "Convert these scans again, with RescaleSlope and RescaleIntercept and without a window."
+        yield Difference(NoticeCode.INTENSITIES_DIFFER, others, message, remedy)
+    darkest = min(calibrated.values(), key=lambda channel: channel.mean)
+    brightest = max(calibrated.values(), key=lambda channel: channel.mean)
+    if brightest.mean - darkest.mean > max(_CONTRAST, darkest.std + brightest.std):
+        means = {site: f"{channel.mean:.0f} HU" for site, channel in calibrated.items()}
+        message = f"the mean of channel {name} within the labels is {_by_site(means)}"
+        remedy = "Check that the sites label the same tissue in the same contrast phase: fedward data check --html."
+        yield Difference(NoticeCode.INTENSITIES_DIFFER, tuple(calibrated), message, remedy)
+
+
+def _name(label: Mapping[str, LabelStatistics]) -> str:
+    return next(iter(label.values())).name
+
+
+def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
+    missing: dict[tuple[str, ...], list[str]] = defaultdict(list)
+    for site in sites:
+        if names := tuple(_name(label) for label in labels if site not in label):
+            missing[names].append(site)
+    for names, lacking in missing.items():
+        message = f"labels of other sites are not declared at {listed(lacking)}: {listed(names)}"
+        remedy = (
+            'Use the same names in every dataset.json, and list labels that a site has not drawn under "undrawn"; '
+            "or set data.regions to the labels that all sites have."
+        )
+        yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
+
+
+def _label_values(labels: _Labels) -> Iterator[Difference]:
+    differing = [label for label in labels if len({each.value for each in label.values()}) > 1]
+    if not differing:
+        return
+    values = {site: str(each.value) for site, each in differing[0].items()}
+    message = f"label {_name(differing[0])} has the value {_by_site(values)}"
+    if differing[1:]:
+        message += f". The values of {listed(map(_name, differing[1:]))} differ too"
+    remedy = (
+        "Labels are matched by name, so check that each dataset.json fits its label maps; "
+        "data.labelValues sets the values in predictions."
+    )
+    sites = sorted({site for label in differing for site in label})
+    yield Difference(NoticeCode.LABEL_VALUES_DIFFER, tuple(sites), message, remedy)
+
+
+def _label_use(labels: _Labels) -> Iterator[Difference]:
+    unused: dict[str, list[str]] = defaultdict(list)
+    for label in labels:
+        drawn = {site: each for site, each in label.items() if each.drawn}
+        without = [site for site, each in drawn.items() if each.cases == 0]
+        if len(without) < len(drawn):
+            for site in without:
+                unused[site].append(_name(label))
+    for site, names in sorted(unused.items()):
+        message = f"labels that other sites have drawn occur in no case at {site}: {listed(names)}"
+        remedy = (
+            'If its scans show them, list them under "undrawn" in its dataset.json, or the model learns to miss them.'
+        )
+        yield Difference(NoticeCode.LABEL_USE_DIFFERS, (site,), message, remedy)
+
+
+def _overlap(sites: _Sites) -> Iterator[Difference]:
+    kinds = {site: "can overlap" if each.overlapping else "exclude each other" for site, each in sites.items()}
+    if len(set(kinds.values())) > 1:
+        remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
+        yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)

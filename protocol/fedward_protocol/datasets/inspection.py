@@ -1,0 +1,152 @@
+"""The report of a dataset's inspection: counts, codes and statistics, never a case or a file."""
+
+from __future__ import annotations
+
+import base64
+import json
+import zlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Annotated
+
+from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
+
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.reasons import Reason
+
+LONGEST_REPORT = 4096
+"""Bytes; the limit of a container's termination message in Kubernetes."""
+REPORT_PARTS = 3
+"""Kubernetes keeps 12 KiB of the termination messages of all containers of a pod."""
+
+# Not arguments, because earlier images refuse those that they lack. Without them the report is what earlier operators
+# read: an `Inspection` alone.
+MIN_CASES_VARIABLE = "FEDWARD_INSPECTION_MIN_CASES"
+"""Requests warnings; its value is the policy's minCases."""
+PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
+"""Requests statistics too; its value is the folder for the parts of the report after the first."""
+
+_LONGEST_UNPACKED = 1 << 19
+
+Count = Annotated[int, Field(ge=0, le=10_000_000)]
+
+
+class Problem(StrEnum):
+    """Why a case cannot be trained on; training gives the same reasons."""
+
+    LABEL_MISSING = Reason.LABEL_MISSING.value
+    LABEL_CONVENTION = Reason.LABEL_CONVENTION.value
+    MODALITY_MISSING = Reason.MODALITY_MISSING.value
+    AFFINE_MISMATCH = Reason.AFFINE_MISMATCH.value
+    CASE_UNREADABLE = Reason.CASE_UNREADABLE.value
+    FOLDER_UNREADABLE = "FolderUnreadable"
+    """Of a folder, whose number of cases is unknown."""
+
+
+class Obstacle(StrEnum):
+    """Why a dataset could not be inspected at all."""
+
+    DATASET_EMPTY = Reason.DATASET_EMPTY.value
+    DATASET_FORMAT_UNKNOWN = Reason.DATASET_FORMAT_UNKNOWN.value
+    DATASET_UNREADABLE = Reason.DATASET_UNREADABLE.value
+    MALFORMED = Reason.MALFORMED.value
+    """Of split.json."""
+
+
+class Inspection(BaseModel):
+    """The report.
+
+    Attributes:
+        cases: found in the folder; with `format: files`, the number of files.
+        labelled: those with a label map that can be read.
+        complete: those that can be trained on.
+        problems: number of cases by the first problem of each.
+        obstacle: why nothing was counted.
+    """
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    cases: Count = 0
+    labelled: Count = 0
+    complete: Count = 0
+    problems: Annotated[dict[Problem, Count], Field(max_length=len(Problem))] = {}
+    obstacle: Obstacle | None = None
+
+    def write(self) -> str:
+        """Write it as JSON of at most `LONGEST_REPORT` bytes."""
+        return self.model_dump_json(exclude_none=True)
+
+    @classmethod
+    def read(cls, text: str) -> Inspection | None:
+        """Read a report; None where the text is anything else."""
+        try:
+            return cls.model_validate_json(text)
+        except ValueError:
+            return None
+
+    def summary(self) -> str:
+        """Return a summary in one line."""
+        if self.obstacle is not None:
+            return f"cannot be inspected: {self.obstacle}"
+        counts = f"{self.cases} cases, {self.labelled} labelled, {self.complete} complete"
+        found = ", ".join(f"{problem} {count}" for problem, count in sorted(self.problems.items()))
+        return f"{counts}; {found}" if found else counts
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first."""
+
+    inspection: Inspection
+    warnings: Mapping[str, int] = field(default_factory=dict)
+    statistics: Statistics | None = None
+
+    def parts(self) -> list[str]:
+        """Write it as at most `REPORT_PARTS` termination messages; statistics that do not fit are left out."""
+        text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
+        packed = pack_statistics(self.statistics) if self.statistics else ""
+        if len(text) + len(packed) <= REPORT_PARTS * LONGEST_REPORT:
+            text += packed
+        return [text[start : start + LONGEST_REPORT] for start in range(0, len(text), LONGEST_REPORT)]
+
+    @classmethod
+    def read(cls, text: str) -> Report | None:
+        """Read the joined parts, or an `Inspection` alone; None where the text is anything else."""
+        first, second, third, *_ = [*text.split("\n"), "", ""]
+        inspection = Inspection.read(first)
+        if inspection is None:
+            return None
+        try:
+            warnings = TypeAdapter(dict[str, Count]).validate_json(second)
+        except ValueError:
+            warnings = {}
+        known = {code: count for code, count in warnings.items() if code in tuple(NoticeCode)}
+        return cls(inspection, known, unpack_statistics(third))
+
+
+def show_counts(counts: Mapping[str, int]) -> str:
+    """Format counts by code: `LabelMapEmpty 2, SpacingMixed 9`."""
+    return ", ".join(f"{code} {count}" for code, count in sorted(counts.items()))
+
+
+def pack_statistics(statistics: Statistics) -> str:
+    """Compress statistics into one line of ASCII."""
+    document = statistics.model_dump(mode="json")
+    # Columns compress better than rows.
+    document["labels"] = {name: [label[name] for label in document["labels"]] for name in LabelStatistics.model_fields}
+    text = json.dumps(document, separators=(",", ":"), ensure_ascii=False)
+    return base64.b85encode(zlib.compress(text.encode(), level=9)).decode()
+
+
+def unpack_statistics(packed: str) -> Statistics | None:
+    """Read what `pack_statistics` wrote; None where the text is anything else."""
+    reader = zlib.decompressobj()
+    try:
+        document = json.loads(reader.decompress(base64.b85decode(packed), _LONGEST_UNPACKED))
+        columns = dict(document["labels"])
+        document["labels"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+        return Statistics.model_validate(document) if reader.eof else None
+    except (ValueError, TypeError, KeyError, RecursionError, zlib.error):
+        return None

@@ -1,0 +1,113 @@
+"""Keep the import paths of released modules working after they have moved."""
+
+from __future__ import annotations
+
+import importlib
+import importlib.util
+import sys
+import warnings
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+
+MOVED: dict[str, str | tuple[str, ...]] = {
+    "fedward_cli.automatic": "fedward_cli.jobs.automatic",
+    "fedward_cli.hub_commands": "fedward_cli.commands.admin",
+    "fedward_cli.job_file": "fedward_cli.jobs.job_file",
+    "fedward_cli.local.folder": "fedward_cli.runs.folder",
+    "fedward_cli.local.monai_bundle": "fedward_cli.runs.monai_bundle",
+    "fedward_cli.local.observe": "fedward_cli.runs.observe",
+    "fedward_cli.local.outcome": "fedward_cli.runs.outcome",
+    "fedward_cli.machine": "fedward_cli.jobs.machine",
+    "fedward_cli.new_job": "fedward_cli.jobs.new_job",
+    "fedward_cli.options": "fedward_cli.commands.options",
+    "fedward_cli.phantom": "fedward_cli.data.phantom",
+    "fedward_cli.plan": "fedward_cli.jobs.plan",
+    "fedward_cli.portability": "fedward_cli.jobs.portability",
+    "fedward_cli.program_files": "fedward_cli.jobs.program_files",
+    "fedward_cli.progress": "fedward_cli.runs.progress",
+    "fedward_cli.remaining": "fedward_cli.terminal.remaining",
+    "fedward_cli.saving": "fedward_cli.jobs.saving",
+    "fedward_cli.site_data": "fedward_cli.jobs.site_data",
+    "fedward_cli.summary": "fedward_cli.terminal.summary",
+    "fedward_cli.traffic": "fedward_cli.jobs.traffic",
+    "fedward_cli.view": "fedward_cli.terminal.view",
+    "fedward_cli.yaml_text": "fedward_cli.jobs.yaml_text",
+    "fedward_imaging.allocation": "fedward_imaging.training.allocation",
+    "fedward_imaging.device": "fedward_imaging.training.device",
+    "fedward_imaging.evaluation": "fedward_imaging.segmentation",
+    "fedward_imaging.evaluation.scores": "fedward_imaging.segmentation.scores",
+    "fedward_imaging.lean_import": "fedward_imaging.training.lean_import",
+    "fedward_imaging.measurements": "fedward_imaging.survey.measurements",
+    "fedward_imaging.prediction": "fedward_imaging.segmentation.prediction",
+    "fedward_imaging.segmentation.cache": "fedward_imaging.training.cache",
+    "fedward_imaging.segmentation.checkpoint": "fedward_imaging.training.checkpoint",
+    "fedward_imaging.segmentation.layers": "fedward_imaging.training.layers",
+    "fedward_imaging.statistics": "fedward_imaging.survey.statistics",
+    "fedward_node.trainer.datasets": "fedward_imaging.datasets",
+    "fedward_node.trainer.programs.device": "fedward_imaging.training.device",
+    "fedward_node.trainer.programs.preprocessing": "fedward_imaging.segmentation.preprocessing",
+    "fedward_node.trainer.programs.scores": "fedward_imaging.segmentation.scores",
+    "fedward_protocol.channels": "fedward_protocol.datasets.channels",
+    "fedward_protocol.comparison": "fedward_protocol.datasets.comparison",
+    "fedward_protocol.configuration": "fedward_autoconfig",
+    "fedward_protocol.estimates": "fedward_protocol.scores.estimates",
+    "fedward_protocol.inspection": "fedward_protocol.datasets.inspection",
+    "fedward_protocol.known_metrics": "fedward_protocol.scores.known_metrics",
+    "fedward_protocol.label_values": "fedward_protocol.datasets.label_values",
+    "fedward_protocol.labels": "fedward_protocol.datasets.labels",
+    "fedward_protocol.notices": "fedward_protocol.datasets.notices",
+    "fedward_protocol.patient_split": "fedward_protocol.datasets.patient_split",
+    "fedward_protocol.shown_metrics": "fedward_protocol.scores.shown_metrics",
+    "fedward_protocol.statistics": "fedward_protocol.datasets.statistics",
+    "fedward_protocol.summaries": "fedward_protocol.scores.summaries",
+    "fedward_node.gateway.privacy": (
+        "fedward_node.gateway.accounting",
+        "fedward_node.gateway.keys",
+        "fedward_node.gateway.ledger",
+    ),
+}
+"""Each released module with its place today, or with the modules into which it was split.
+
+The row of a package also covers the modules in it.
+"""
+
+
+def successors(name: str) -> tuple[str, ...]:
+    """Return the modules that replace a released one, or none if it has not moved."""
+    if name in MOVED:
+        places = MOVED[name]
+        return (places,) if isinstance(places, str) else places
+    package, _, module = name.rpartition(".")
+    return tuple(f"{place}.{module}" for place in successors(package)) if package else ()
+
+
+class _Importer:
+    """Finds and loads moved modules, as an entry of `sys.meta_path`."""
+
+    def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
+        places = successors(name)
+        if not places or not all(map(importlib.util.find_spec, places)):
+            return None
+        return ModuleSpec(name, self)  # type: ignore[arg-type]
+
+    def create_module(self, _: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, module: ModuleType) -> None:
+        name = module.__name__
+        places = successors(name)
+        # Python skips the frames of importlib, so the warning names the line with the import.
+        warnings.warn(f"{name} has moved; import {' or '.join(places)}", DeprecationWarning, stacklevel=2)
+        found = [importlib.import_module(place) for place in places]
+        if len(found) == 1:
+            sys.modules[name] = found[0]
+            return
+        for each in found:
+            vars(module).update({key: value for key, value in vars(each).items() if not key.startswith("_")})
+
+
+def install() -> None:
+    """Make Python find moved modules. Each package that has some calls this when it is imported."""
+    if not any(isinstance(finder, _Importer) for finder in sys.meta_path):
+        # It comes first, because the other finders would load a moved package's modules a second time.
+        sys.meta_path.insert(0, _Importer())

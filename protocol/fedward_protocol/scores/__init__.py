@@ -1,0 +1,1 @@
+"""What metrics mean, a site's summaries of an evaluation, and the estimates that pool them."""

@@ -1,0 +1,218 @@
+"""Histograms of a classifier's scores: what a site releases for the pooled AUC.
+
+All sites use the same bins. A cell is one bin or several neighbours. It holds the sums of its cases' bin numbers and of
+their squares, but no edges, because an edge would be one patient's score.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from dataclasses import dataclass, replace
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from fedward_protocol.scores.estimates.predictions import MOST_CLASSES as MOST_CLASSES
+from fedward_protocol.scores.estimates.predictions import Floats, Predictions, by_class, share_below
+
+MOST_CELLS = 16384
+"""Of all classes of one evaluation together."""
+
+LAST_BIN = 7500
+"""Bins are numbered from -LAST_BIN to LAST_BIN; a probability of 0.5 is in bin 0."""
+
+_BINS_PER_UNIT = 1024
+_LOGITS = (-750, 38)  # just beyond those of the doubles next to 0 and 1
+_MOST_GROUP_CELLS = 512
+_MOST_CASES = 2**32
+
+SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _LOGITS)
+"""Those of exactly 0 and 1, whose cases are truly tied."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cell:
+    """Cases with similar scores. A patient counts in one cell only, so merged cells never overstate their patients."""
+
+    cases: int = 0
+    patients: int = 0
+    sum: int = 0
+    squares: int = 0
+
+    def __add__(self, other: Cell) -> Cell:
+        return Cell(
+            self.cases + other.cases, self.patients + other.patients, self.sum + other.sum, self.squares + other.squares
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """The cases of a class, or all others.
+
+    Attributes:
+        cells: by rising score.
+        correct: cases for which the classifier's decision about this class is right.
+        design_effect: the factor by which similar cases of one patient raise variances.
+    """
+
+    cells: tuple[Cell, ...] = ()
+    correct: int = 0
+    design_effect: float = 1.0
+
+    @property
+    def cases(self) -> int:
+        return sum(cell.cases for cell in self.cells)
+
+    @property
+    def patients(self) -> int:
+        return sum(cell.patients for cell in self.cells)
+
+    def check(self) -> None:
+        """Raise ValueError if no scores give this group."""
+        if len(self.cells) > _MOST_GROUP_CELLS:
+            raise ValueError(f"a histogram has {len(self.cells)} cells, {_MOST_GROUP_CELLS} at most")
+        for cell in self.cells:
+            has_counts = cell.cases > 0 and 0 <= cell.patients <= cell.cases
+            has_sums = cell.sum**2 <= cell.cases * cell.squares <= (cell.cases * LAST_BIN) ** 2
+            if not (has_counts and has_sums):
+                raise ValueError("a histogram has a cell with impossible counts or sums")
+        if not 0 <= self.correct <= self.cases <= _MOST_CASES or (self.cells and not self.patients):
+            raise ValueError("a histogram has impossible counts")
+        # An empty group arrives with the wire's default of 0.
+        allowed = 1 <= self.design_effect <= self.cases if self.cells else self.design_effect in (0, 1)
+        if not allowed:
+            raise ValueError("a histogram has an impossible design effect")
+
+
+@dataclass(frozen=True, slots=True)
+class Histogram:
+    """One class against the rest at one site. `auc` is the site's own, from the exact scores."""
+
+    positive: Group = Group()
+    negative: Group = Group()
+    auc: float | None = None
+
+    def check(self) -> None:
+        """Raise ValueError if no scores give this histogram."""
+        self.positive.check()
+        self.negative.check()
+        if self.auc is not None and not (0 <= self.auc <= 1 and self.positive.cells and self.negative.cells):
+            raise ValueError("a histogram has an impossible AUC")
+
+
+def histograms(
+    scores: ArrayLike,
+    labels: ArrayLike,
+    patients: Iterable[Hashable] | None = None,
+    classes: Sequence[str] | None = None,
+) -> dict[str, Histogram]:
+    """Return a histogram for each class; of two exclusive classes only for the second.
+
+    Args:
+        scores: probabilities, (cases,) or (cases, classes).
+        labels: class numbers (cases,), or 0 and 1 (cases, classes) if a case can have several. NaN means unknown.
+        patients: each case's patient. Without them, each case is a patient.
+        classes: names; by default the classes' numbers.
+
+    Raises:
+        ValueError: the arguments do not fit together, or the scores are no probabilities.
+    """
+    found = by_class(scores, labels, patients, classes)
+    most_cells = min(_MOST_GROUP_CELLS, MOST_CELLS // (2 * len(found) or 1))
+    return {name: _histogram(each, most_cells) for name, each in found.items()}
+
+
+def protect(histogram: Histogram, min_cases: int) -> Histogram:
+    """Merge cells until each has `min_cases` patients.
+
+    If one group is too small the result is empty: the other's size and the site's total would reveal its size.
+    """
+    if min_cases <= 1:
+        return histogram
+    groups = (histogram.positive, histogram.negative)
+    if any(group.cells and group.patients < min_cases for group in groups):
+        return Histogram()
+    positive, negative = (
+        replace(group, cells=_merge(group.cells, lambda cell: cell.patients, min_cases)) for group in groups
+    )
+    return Histogram(positive, negative, histogram.auc)
+
+
+def probability_at(bins: Floats) -> Floats:
+    """Return the probabilities at some bin numbers."""
+    return np.asarray(np.exp(-np.logaddexp(0, -np.sinh(bins / _BINS_PER_UNIT))))
+
+
+def _bins(scores: Floats) -> NDArray[np.int64]:
+    """Bin by asinh(logit), which still separates 0.9999 from 0.99999."""
+    with np.errstate(divide="ignore"):
+        logits = np.log(scores) - np.log1p(-scores)
+    return np.asarray(np.rint(np.arcsinh(np.clip(logits, *_LOGITS)) * _BINS_PER_UNIT), np.int64)
+
+
+def _histogram(found: Predictions, most_cells: int) -> Histogram:
+    positive = _group(found, found.is_positive, most_cells)
+    negative = _group(found, ~found.is_positive, most_cells)
+    if not found.has_both_labels:
+        return Histogram(positive, negative)
+    shares = share_below(found.scores[found.is_positive], found.scores[~found.is_positive])
+    return Histogram(positive, negative, float(shares.mean()))
+
+
+def _group(found: Predictions, is_member: NDArray[np.bool_], most_cells: int) -> Group:
+    if not is_member.any():
+        return Group()
+    scores = found.scores[is_member]
+    _, first_cases, patients = np.unique(found.patients[is_member], return_index=True, return_inverse=True)
+    bins, cell_of_case, counts = np.unique(_bins(scores), return_inverse=True, return_counts=True)
+    counted = np.bincount(cell_of_case[first_cases], minlength=len(bins))
+    cells = tuple(
+        Cell(cases, own, cases * number, cases * number**2)
+        for number, cases, own in zip(bins.tolist(), counts.tolist(), counted.tolist(), strict=True)
+    )
+    if len(cells) > most_cells:
+        cells = _merge(cells, lambda cell: cell.cases, math.ceil(len(scores) / most_cells))
+    is_correct = found.is_predicted[is_member] == found.is_positive[is_member]
+    return Group(cells, int(is_correct.sum()), _design_effect(scores, patients))
+
+
+def _design_effect(scores: Floats, patients: NDArray[np.intp]) -> float:
+    """Return Kish's design effect, with the correlation of ranks within patients from an analysis of variance."""
+    sizes = np.bincount(patients)
+    cases = len(scores)
+    largest = float(sizes @ sizes / cases)
+    if len(sizes) in (1, cases) or scores.min() == scores.max():
+        return largest
+    ranks = share_below(scores, scores) - 0.5
+    means = np.bincount(patients, ranks) / sizes
+    between = sizes @ means**2 / (len(sizes) - 1)
+    within = np.sum((ranks - means[patients]) ** 2) / (cases - len(sizes))
+    typical_size = (cases - largest) / (len(sizes) - 1)
+    correlation = float((between - within) / (between + (typical_size - 1) * within))
+    return round(1 + (largest - 1) * max(0.0, correlation), 2)
+
+
+def _merge(cells: Sequence[Cell], size: Callable[[Cell], int], least: int) -> tuple[Cell, ...]:
+    """Merge neighbours until each has the size `least`, which all together must have.
+
+    Small cells pass over one that is large enough, so that tied scores, such as exactly 1, stay tied.
+    """
+    large = [cell for cell in cells if size(cell) >= least]
+    merged: list[Cell] = []
+    pending = Cell()
+    for cell in cells:
+        if size(cell) < least:
+            pending += cell
+        if size(pending) >= least:
+            merged.append(pending)
+            pending = Cell()
+    if pending.cases:
+        candidates = merged or large
+        distances = [abs(_centre(cell) - _centre(pending)) for cell in candidates]
+        candidates[distances.index(min(distances))] += pending
+    return tuple(sorted(large + merged, key=_centre))
+
+
+def _centre(cell: Cell) -> float:
+    return cell.sum / cell.cases

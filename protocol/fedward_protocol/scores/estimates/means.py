@@ -1,0 +1,121 @@
+"""The mean of a score over patients, and its interval, from sums that add up over sites."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass
+
+from fedward_protocol.scores.estimates.intervals import Estimate, t_quantile, wilson_interval
+
+FEWEST_PATIENTS = 3
+"""Fewer patients get no interval."""
+
+UNLIMITED = (-math.inf, math.inf)
+
+_ROUNDING = 1e-12
+_LARGEST_SUM = 1e150
+_MOST_CASES = 2**40
+
+
+@dataclass(frozen=True, slots=True)
+class Moments:
+    """Sums over patients of a score, its square and its cube. A patient's score is the mean of their cases."""
+
+    patients: int = 0
+    cases: int = 0
+    sum: float = 0.0
+    squares: float = 0.0
+    cubes: float = 0.0
+
+    def __add__(self, other: Moments) -> Moments:
+        return Moments(
+            self.patients + other.patients,
+            self.cases + other.cases,
+            self.sum + other.sum,
+            self.squares + other.squares,
+            self.cubes + other.cubes,
+        )
+
+    @property
+    def mean(self) -> float:
+        """The mean over the patients; NaN without any."""
+        return self.sum / self.patients if self.patients else math.nan
+
+    def check(self) -> None:
+        """Raise ValueError if no scores have these sums."""
+        sums = (self.sum, self.squares, self.cubes)
+        if not all(abs(each) < _LARGEST_SUM for each in sums):
+            raise ValueError("a sum of scores is not finite, or too large")
+        if not 0 <= self.patients <= self.cases <= _MOST_CASES:
+            raise ValueError("the numbers of patients and cases do not fit together")
+        if not self.patients and (self.cases or any(sums)):
+            raise ValueError("there are scores, but no patients")
+        if self.sum**2 > self.patients * self.squares * (1 + 1e-6) + _ROUNDING:
+            raise ValueError("the sums of scores give a negative variance")
+
+
+def summarise(values: Iterable[float], patients: Iterable[Hashable] | None = None) -> Moments:
+    """Summarise the scores of cases, or their differences between two models.
+
+    Args:
+        values: one for each case; NaN for a case without this score.
+        patients: each case's patient. Without them, each case is a patient.
+    """
+    owned = enumerate(values) if patients is None else zip(patients, values, strict=True)
+    by_patient: dict[Hashable, list[float]] = defaultdict(list)
+    for patient, value in owned:
+        if not math.isnan(value):
+            by_patient[patient].append(float(value))
+    means = [math.fsum(own) / len(own) for own in by_patient.values()]
+    return Moments(
+        patients=len(means),
+        cases=sum(len(own) for own in by_patient.values()),
+        sum=math.fsum(means),
+        squares=math.fsum(mean * mean for mean in means),
+        cubes=math.fsum(mean * mean * mean for mean in means),
+    )
+
+
+def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> Estimate:
+    """Return the mean with Student's interval, extended towards the longer tail by Hall's transformation.
+
+    Args:
+        moments: of one site, or the sum of several.
+        limits: the range of the score. If it is 0 to 1 and all scores are 0 or 1, the interval is Wilson's.
+    """
+    count = moments.patients
+    mean = moments.mean
+    if count < FEWEST_PATIENTS:
+        return Estimate(mean)
+    if not limits[0] <= mean <= limits[1]:  # such as Dice in per cent
+        limits = UNLIMITED
+    if limits == (0.0, 1.0) and moments.sum == moments.squares:
+        return wilson_interval(mean, count)
+    mean_square = moments.squares / count
+    variance = mean_square - mean**2
+    if variance <= _ROUNDING * max(mean_square, _ROUNDING):  # equal scores show nothing of the spread
+        return Estimate(mean)
+    error = math.sqrt(variance / (count - 1))
+    skewness = _skewness(moments, variance) / math.sqrt(count)
+    quantile = t_quantile(count - 1)
+    low = mean - error * max(quantile, _hall(quantile, skewness))
+    high = mean + error * max(quantile, _hall(quantile, -skewness))
+    return Estimate(mean, max(low, limits[0]), min(high, limits[1]))
+
+
+def _skewness(moments: Moments, variance: float) -> float:
+    mean = moments.mean
+    if variance < 1e-8 * mean**2:  # the third moment would be rounding error
+        return 0.0
+    third = moments.cubes / moments.patients - 3 * mean * variance - mean**3
+    largest = math.sqrt(moments.patients)
+    return max(-largest, min(largest, third / math.sqrt(variance) ** 3))
+
+
+def _hall(quantile: float, skewness: float) -> float:
+    """Return a quantile of the t statistic of a mean that has this skewness."""
+    if abs(skewness) < 1e-6:
+        return quantile
+    return 3 / skewness * (math.cbrt(1 + skewness * (quantile - skewness / 6)) - 1)

@@ -1,0 +1,242 @@
+"""AUC, ROC curve, sensitivity and specificity of all sites' cases together, from the sites' histograms.
+
+The AUC is the share of pairs of a positive and a negative case in which the positive scores higher. Pairs within a site
+are known exactly. For pairs across sites, a cell's cases are spread evenly over a range with their mean and variance.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from statistics import fmean
+
+import numpy as np
+from numpy.typing import ArrayLike
+
+from fedward_protocol.scores.estimates.histograms import (
+    LAST_BIN,
+    SATURATED_BINS,
+    Cell,
+    Group,
+    Histogram,
+    probability_at,
+)
+from fedward_protocol.scores.estimates.intervals import Estimate, Z, wilson_interval
+from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS, Moments, summarise
+from fedward_protocol.scores.estimates.predictions import Floats, by_class, share_below
+
+_BINS = 2 * LAST_BIN + 1
+_CURVE_POINTS = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Point:
+    """A point of the ROC curve: cases from the probability `threshold` upwards count as positive."""
+
+    threshold: float
+    sensitivity: float
+    specificity: float
+
+
+def pooled_auc(sites: Iterable[Mapping[str, Histogram]]) -> float | None:
+    """Return the pooled AUC, averaged over the classes that have positive and negative cases."""
+    values = [_Pool(each).auc() for each in per_class(sites).values() if _has_both_labels(each)]
+    return fmean(values) if values else None
+
+
+def per_class(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, list[Histogram]]:
+    """Collect the sites' histograms of each class."""
+    classes: dict[str, list[Histogram]] = {}
+    for site in sites:
+        for name, histogram in site.items():
+            classes.setdefault(name, []).append(histogram)
+    return classes
+
+
+def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
+    """Return a class's pooled AUC. The interval spans DeLong's, on the logit scale and with binning, and Newcombe's.
+
+    DeLong's alone is too short where few pairs are in the wrong order, and has no width where none is.
+    """
+    if not _has_both_labels(sites):
+        return None
+    pool = _Pool(sites)
+    auc = pool.auc()
+    patients = min(pool.positive.patients, pool.negative.patients)
+    if patients < FEWEST_PATIENTS:
+        return Estimate(auc)
+    low, high = (_newcombe_limit(auc, end, pool) for end in (0.0, 1.0))
+    if 1e-12 < auc < 1 - 1e-12:
+        error = math.sqrt(pool.sampling_variance() + pool.binning_variance())
+        factor = math.exp(-Z * error / (auc * (1 - auc)))
+        low = min(low, auc * factor / (auc * factor + 1 - auc))
+        high = max(high, auc / (auc + (1 - auc) * factor))
+    return Estimate(auc, low, high)
+
+
+def binning_error(sites: Sequence[Histogram]) -> float:
+    """Estimate how far the pooled AUC can be from that of the exact scores, at 95 %."""
+    return Z * math.sqrt(_Pool(sites).binning_variance()) if _has_both_labels(sites) else 0.0
+
+
+def share_correct(groups: Sequence[Group]) -> Estimate | None:
+    """Return the sensitivity of the sites' positive groups, or the specificity of their negative groups."""
+    cases = sum(group.cases for group in groups)
+    if not cases:
+        return None
+    share = sum(group.correct for group in groups) / cases
+    if sum(group.patients for group in groups) < FEWEST_PATIENTS:
+        return Estimate(share)
+    return wilson_interval(share, _effective_cases(groups))
+
+
+def roc_curve(sites: Sequence[Histogram]) -> list[Point]:
+    """Return up to a few hundred points of a class's pooled ROC curve, by falling threshold."""
+    if not _has_both_labels(sites):
+        return []
+    pool = _Pool(sites)
+    found, mistaken = (
+        np.append(0, np.cumsum(side.total[::-1]) / side.cases).round(9) for side in (pool.positive, pool.negative)
+    )
+    thresholds = probability_at(LAST_BIN + 0.5 - np.arange(_BINS + 1, dtype=np.float64))
+    length = found + mistaken
+    ends = np.searchsorted(length, np.linspace(0, 2, _CURVE_POINTS))
+    starts = np.searchsorted(length, length[np.maximum(ends - 1, 0)])  # keeps the corner before a long step
+    return [Point(float(thresholds[i]), float(found[i]), float(1 - mistaken[i])) for i in np.union1d(starts, ends)]
+
+
+def auc_difference(
+    scores: ArrayLike, alone_scores: ArrayLike, labels: ArrayLike, patients: Iterable[Hashable] | None = None
+) -> Moments | None:
+    """Compare two models on the same cases, averaged over classes; None if no class has an AUC.
+
+    Returns:
+        The moments of one pseudo-value for each patient. Their mean is the first model's AUC minus the second's, and
+        its variance is DeLong's for paired scores, with the cases of a patient summed.
+    """
+    owners = None if patients is None else list(patients)
+    pairs = zip(by_class(scores, labels, owners).values(), by_class(alone_scores, labels, owners).values(), strict=True)
+    usable = [(first, second) for first, second in pairs if first.has_both_labels]
+    if not usable:
+        return None
+    present = np.unique(np.concatenate([first.patients for first, _ in usable]))
+    values = np.zeros(present[-1] + 1)
+    for first, second in usable:
+        for sign, own in ((1, first.is_positive), (-1, ~first.is_positive)):
+            one, other = (share_below(model.scores[own], model.scores[~own]) for model in (first, second))
+            gains = sign * (one - other)
+            influence = np.bincount(first.patients[own], gains - gains.mean(), len(values)) / len(gains)
+            values += gains.mean() / 2 + len(present) * influence
+    cases = max(len(present), *(len(first.scores) for first, _ in usable))
+    return replace(summarise(values[present] / len(usable)), cases=cases)
+
+
+class _Side:
+    """The positive or the negative cases of all sites, spread over the bins."""
+
+    def __init__(self, groups: Sequence[Group]) -> None:
+        self.groups = groups
+        self.sites = [_spread(group) for group in groups]
+        self.total: Floats = np.sum(self.sites, axis=0)
+        self.cases = sum(group.cases for group in groups)
+        self.patients = sum(group.patients for group in groups)
+        self.effective_cases = _effective_cases(groups)
+
+
+class _Pool:
+    def __init__(self, sites: Sequence[Histogram]) -> None:
+        self.sites = sites
+        self.positive = _Side([site.positive for site in sites])
+        self.negative = _Side([site.negative for site in sites])
+        self.pairs = self.positive.cases * self.negative.cases
+        self.directions = ((self.positive, self.negative), (self.negative, self.positive))
+
+    def auc(self) -> float:
+        ordered = self.positive.total @ _below(self.negative.total)
+        for site, positive, negative in zip(self.sites, self.positive.sites, self.negative.sites, strict=True):
+            if site.auc is not None:
+                ordered -= positive @ _below(negative)
+                ordered += site.auc * site.positive.cases * site.negative.cases
+        return min(1.0, max(0.0, float(ordered / self.pairs)))
+
+    def sampling_variance(self) -> float:
+        variance = 0.0
+        for own, other in self.directions:
+            shares = _below(other.total) / other.cases
+            mean = own.total @ shares / own.cases
+            spread = float(own.total @ (shares - mean) ** 2 / own.cases)
+            variance += spread / own.effective_cases * own.patients / (own.patients - 1)
+        return variance
+
+    def binning_variance(self) -> float:
+        """Return the AUC's variance if cases lay at random within their cells, and within their bins."""
+        if len(self.sites) == 1:
+            return 0.0
+        variance = 0.0
+        for own, other in self.directions:
+            for group, same_site in zip(own.groups, other.sites, strict=True):
+                elsewhere = other.total - same_site
+                variance += sum(_order_variance(cell, elsewhere) for cell in group.cells)
+        return max(0.0, variance) / self.pairs**2
+
+
+def _order_variance(cell: Cell, others: Floats) -> float:
+    """Return the variance of the number of pairs in which a case of this cell is above one of `others`."""
+    start, stop = _range(cell)
+    overlapping = others[start:stop]
+    count = float(overlapping.sum())
+    if not count:
+        return 0.0
+    if len(overlapping) == 1:
+        return 0.0 if start - LAST_BIN in SATURATED_BINS else cell.cases * count * (count + 2) / 12
+    # The cell's mean is known, so only the deviation of the ranks from a straight line is uncertain.
+    ranks = _below(overlapping)
+    offsets = np.arange(len(ranks)) - (len(ranks) - 1) / 2
+    deviations = ranks - offsets * (offsets @ ranks) / (offsets @ offsets)
+    return cell.cases * float(deviations.var() + (count + np.mean(overlapping**2)) / 12)
+
+
+def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
+    """Return the true AUC, towards `end`, that the measured one just allows under Hanley and McNeil's variance."""
+    positives = pool.positive.effective_cases
+    negatives = pool.negative.effective_cases
+    allowed = auc
+    for _ in range(40):
+        middle = (allowed + end) / 2
+        shared = ((positives + negatives) / 2 - 1) * ((1 - middle) / (2 - middle) + middle / (1 + middle))
+        variance = middle * (1 - middle) * (1 + shared) / (positives * negatives)
+        if (middle - auc) ** 2 <= Z**2 * variance:
+            allowed = middle
+        else:
+            end = middle
+    return allowed
+
+
+def _has_both_labels(sites: Sequence[Histogram]) -> bool:
+    return any(site.positive.cells for site in sites) and any(site.negative.cells for site in sites)
+
+
+def _effective_cases(groups: Sequence[Group]) -> float:
+    """Return the number of independent cases that would be as informative."""
+    return sum(group.cases for group in groups) ** 2 / sum(group.cases * group.design_effect for group in groups)
+
+
+def _range(cell: Cell) -> tuple[int, int]:
+    """Return start and stop of the bins, counted from 0, whose mean and variance are the cell's."""
+    centre = cell.sum / cell.cases + LAST_BIN
+    variance = (cell.cases * cell.squares - cell.sum**2) / cell.cases**2
+    radius = (math.sqrt(12 * variance + 1) - 1) / 2
+    return max(0, round(centre - radius)), min(_BINS, round(centre + radius) + 1)
+
+
+def _spread(group: Group) -> Floats:
+    counts = np.zeros(_BINS)
+    for cell in group.cells:
+        start, stop = _range(cell)
+        counts[start:stop] += cell.cases / (stop - start)
+    return counts
+
+
+def _below(counts: Floats) -> Floats:
+    return np.cumsum(counts) - counts / 2

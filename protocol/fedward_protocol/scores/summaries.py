@@ -1,0 +1,80 @@
+"""A site's summaries of one evaluation, and their form on the wire."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+
+from fedward_protocol.plan import is_metric_name
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.histograms import MOST_CELLS, MOST_CLASSES, Cell, Group, Histogram
+from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+@dataclass(frozen=True, slots=True)
+class Summaries:
+    """What intervals and a pooled AUC need beyond means.
+
+    Attributes:
+        moments: by metric.
+        histograms: by class; an empty one was withheld.
+        gains: by metric, of the delivered model minus the model that the site trained alone.
+    """
+
+    moments: Mapping[str, Moments] = field(default_factory=dict)
+    histograms: Mapping[str, Histogram] = field(default_factory=dict)
+    gains: Mapping[str, Moments] = field(default_factory=dict)
+
+    @classmethod
+    def read(cls, message: pb.Summaries) -> Summaries:
+        """Read the known fields of a message."""
+        return cls(
+            {name: _moments(each) for name, each in sorted(message.moments.items())},
+            {name: _histogram(each) for name, each in sorted(message.histograms.items())},
+            {name: _moments(each) for name, each in sorted(message.gains.items())},
+        )
+
+    def message(self) -> pb.Summaries:
+        """Return the form on the wire."""
+        return pb.Summaries(
+            moments={name: pb.Moments(**asdict(each)) for name, each in self.moments.items()},
+            histograms={name: pb.Histogram(**asdict(each)) for name, each in self.histograms.items()},
+            gains={name: pb.Moments(**asdict(each)) for name, each in self.gains.items()},
+        )
+
+    def check(self, metrics: Mapping[str, object]) -> None:
+        """Check that the summaries are bounded, possible, and belong to these metrics.
+
+        Raises:
+            RefusedError: BAD_METRICS.
+        """
+        cells = sum(len(each.positive.cells) + len(each.negative.cells) for each in self.histograms.values())
+        if len(self.histograms) > MOST_CLASSES or cells > MOST_CELLS:
+            raise RefusedError(Reason.BAD_METRICS, f"histograms take {MOST_CLASSES} classes and {MOST_CELLS} cells")
+        # Unlike a metric's name, that of a class may begin with a digit.
+        if not all(is_metric_name(f"c{name}") for name in self.histograms):
+            raise RefusedError(Reason.BAD_METRICS, "a class with an invalid name")
+        if not {*self.moments, *self.gains} <= set(metrics):
+            raise RefusedError(Reason.BAD_METRICS, "sums of a metric that is not reported")
+        try:
+            for moments in (*self.moments.values(), *self.gains.values()):
+                moments.check()
+            for histogram in self.histograms.values():
+                histogram.check()
+        except ValueError as error:
+            raise RefusedError(Reason.BAD_METRICS, str(error)) from error
+
+
+def _moments(message: pb.Moments) -> Moments:
+    return Moments(message.patients, message.cases, message.sum, message.squares, message.cubes)
+
+
+def _histogram(message: pb.Histogram) -> Histogram:
+    auc = message.auc if message.HasField("auc") else None
+    return Histogram(_group(message.positive), _group(message.negative), auc)
+
+
+def _group(message: pb.Histogram.Group) -> Group:
+    cells = tuple(Cell(cell.cases, cell.patients, cell.sum, cell.squares) for cell in message.cells)
+    return Group(cells, message.correct, message.design_effect or 1.0)
