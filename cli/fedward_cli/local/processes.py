@@ -146,7 +146,7 @@ def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) 
 def preloaded(plan: Plan) -> list[str]:
     """Return the slow modules that a plan's training program imports."""
     if plan.model.script is None:
-        return [f"fedward_node.trainer.programs.{'segmentation' if plan.model.is_built_in else 'bundle'}", "monai"]
+        return [plan.model.program_module, "monai"]
     imported = re.compile(r"^\s*(?:import|from) (\w+)", re.MULTILINE)
     found = {name for text in plan.model.script.files.values() for name in imported.findall(text)}
     return sorted(found & {"lightning", "monai", "torch", "torchvision", "transformers"})

@@ -130,8 +130,7 @@ def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]
     if forkserver.VARIABLE in os.environ:
         start = [sys.executable, "-I", "-S", forkserver.__file__]
     if script is None:
-        module = "segmentation" if plan.model.bundle is None else "bundle"
-        return [*start, f"fedward_node.trainer.programs.{module}"]
+        return [*start, plan.model.program_module]
     shutil.rmtree(folder, ignore_errors=True)
     for name, text in script.paths().items():
         path = folder / name

@@ -44,6 +44,7 @@ from fedward_protocol.plan import (
     is_unset,
 )
 from fedward_protocol.plan.model import TensorPatterns
+from fedward_protocol.tasks import BuiltInTask, built_in_task
 
 _HTTP = r"^https?://[^\s/?#]+(/[^\s?#]*)?$"
 _LONGEST_URI = 2048
@@ -211,6 +212,10 @@ class ModelSource(Resource):
         exclude_if=is_unset,
         description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
+
+    @property
+    def built_in_task(self) -> BuiltInTask | None:
+        return built_in_task(has_own_code=bool(self.bundle or self.script))
 
     @property
     def config_map(self) -> str | None:

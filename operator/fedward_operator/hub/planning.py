@@ -215,13 +215,12 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
 
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
-    """Return the job's evaluation; the built-in task's metric is `dice` unless the job names another."""
+    """Return the job's evaluation; a built-in task has its default metric unless the job names another."""
     if spec.evaluation.metric:
         # A program's "val/dice" arrives as val_dice.
         return spec.evaluation.model_copy(update={"metric": metric_name(spec.evaluation.metric)})
-    if spec.model.bundle or spec.model.script:
-        return spec.evaluation
-    return spec.evaluation.model_copy(update={"metric": "dice"})
+    task = spec.model.built_in_task
+    return spec.evaluation.model_copy(update={"metric": task.default_metric}) if task else spec.evaluation
 
 
 def _select_sites(

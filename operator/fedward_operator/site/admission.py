@@ -124,7 +124,7 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
             "SecureAggregationRequired", "the site requires secure aggregation; set aggregation.secure in the job"
         )
     cases = (plan.training.local_steps or 0) * plan.training.batch_size  # other programs have their own batch size
-    if plan.model.network and plan.rounds.count and 0 < cases < privacy.min_cases:
+    if plan.model.is_built_in and plan.rounds.count and 0 < cases < privacy.min_cases:
         text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
         yield Rejected("TooFewCases", text)
 

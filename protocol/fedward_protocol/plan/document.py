@@ -76,7 +76,7 @@ class Plan(Frozen):
     @property
     def allowed_metrics(self) -> int:
         """The largest `evaluation.maxMetrics` that hub and sites accept, because metrics leave without noise."""
-        return needed_metrics(len(self.data.regions or ())) if self.model.network else MOST_METRICS
+        return needed_metrics(len(self.data.regions or ())) if self.model.is_built_in else MOST_METRICS
 
     def canonical(self) -> bytes:
         """Return the bytes that the digest is taken over.

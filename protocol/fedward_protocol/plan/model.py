@@ -10,6 +10,7 @@ from pydantic import (
 )
 
 from fedward_protocol.plan.base import Frozen, is_unset
+from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """No part begins with a dot, so the path cannot lead out of the program's folder."""
@@ -100,6 +101,17 @@ class Model(Frozen):
     )
 
     @property
+    def built_in_task(self) -> BuiltInTask | None:
+        """The task that trains it, or None for a bundle or a script."""
+        return built_in_task(has_own_code=bool(self.bundle or self.script))
+
+    @property
     def is_built_in(self) -> bool:
-        """Whether the built-in segmentation task trains it."""
-        return self.bundle is None and self.script is None
+        """Whether a built-in task trains it."""
+        return self.built_in_task is not None
+
+    @property
+    def program_module(self) -> str:
+        """The module that trains a model without a script."""
+        task = self.built_in_task
+        return task.program if task else BUNDLE_PROGRAM

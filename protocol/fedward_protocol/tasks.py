@@ -1,0 +1,31 @@
+"""The built-in tasks. Code that differs between tasks takes its values from a row of this table."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class BuiltInTask:
+    """A task that trains without a program of the researcher's.
+
+    Attributes:
+        name: of the task.
+        program: the module of its training program.
+        default_metric: selects the delivered model unless the job names another metric.
+    """
+
+    name: str
+    program: str
+    default_metric: str
+
+
+SEGMENTATION = BuiltInTask("segmentation", "fedward_node.trainer.programs.segmentation", default_metric="dice")
+
+BUNDLE_PROGRAM = "fedward_node.trainer.programs.bundle"
+"""The module that runs a MONAI bundle, which brings its own task."""
+
+
+def built_in_task(*, has_own_code: bool) -> BuiltInTask | None:
+    """Return the task that trains a model, or None if the job brings a bundle or a script."""
+    return None if has_own_code else SEGMENTATION
