@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 _UNUSED = (
     "cupy",
+    "huggingface_hub",
     "ignite",
     "matplotlib",
     "mlflow",
