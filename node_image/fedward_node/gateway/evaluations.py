@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import astuple
 from pathlib import Path
 
@@ -41,33 +41,49 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan) -> N
     is_test = isinstance(leaving, pb.Evaluation) and leaving.test
 
     histograms = _protected(given.histograms, token.min_cases)
-    if any(each == _WITHHELD != given.histograms[name] for name, each in histograms.items()):
-        leaving.metrics.pop(AUC, None)  # it is a mean that includes the withheld class
-    if limits.max_classes is not None and len(histograms) > limits.max_classes:
-        histograms = {}
-    for name, each in given.moments.items():
-        if is_test and each.patients < token.min_cases:
-            leaving.metrics.pop(name, None)
+    withheld = _means_of_withheld_classes(given.histograms, histograms)
+    if is_test:
+        withheld |= {name for name, each in given.moments.items() if each.patients < token.min_cases}
+    names = [name for name in leaving.metrics if name not in withheld]
     if limits.max_metrics is not None:
-        _cap_metrics(leaving, limits.max_metrics, plan.evaluation.metric)
+        names = list(most_important(names, plan.evaluation.metric, limits.max_metrics))
 
-    def allowed(found: Mapping[str, Moments]) -> dict[str, Moments]:
-        fewest = max(token.min_cases, 1)
-        return {name: each for name, each in found.items() if name in leaving.metrics and each.patients >= fewest}
-
-    moments = allowed(given.moments) if limits.intervals else {}
-    gains = allowed(given.gains) if is_test and plan.evaluation.train_alone and limits.train_alone else {}
-    for name, each in moments.items():
-        if token.min_cases > 1 and each.cases > each.patients:
-            # The sum over cases minus that over patients would describe the few patients with several cases.
-            leaving.metrics[name].sum = each.mean * leaving.metrics[name].count
-    if moments or histograms or gains:
-        leaving.summaries.CopyFrom(Summaries(moments, histograms, gains).message())
+    has_histograms = limits.max_classes is None or len(histograms) <= limits.max_classes
+    has_gains = is_test and plan.evaluation.train_alone and limits.train_alone
+    summaries = Summaries(
+        moments=_of_enough_patients(given.moments, names, token.min_cases) if limits.intervals else {},
+        histograms=histograms if has_histograms else {},
+        gains=_of_enough_patients(given.gains, names, token.min_cases) if has_gains else {},
+    )
+    means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), token.min_cases) for name in names}
+    _replace_scores(leaving, means, summaries)
 
 
-def _cap_metrics(leaving: Report, most: int, selecting: str) -> None:
-    for name in set(leaving.metrics) - set(most_important(leaving.metrics, selecting, most)):
-        del leaving.metrics[name]
+def _means_of_withheld_classes(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> set[str]:
+    """Return the AUC if a class is withheld, because it is a mean that includes that class."""
+    withheld = [name for name in given if released[name] == _WITHHELD and given[name] != _WITHHELD]
+    return {AUC} if withheld else set()
+
+
+def _of_enough_patients(sums: Mapping[str, Moments], names: Collection[str], min_cases: int) -> dict[str, Moments]:
+    fewest = max(min_cases, 1)
+    return {name: each for name, each in sums.items() if name in names and each.patients >= fewest}
+
+
+def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.MeanMetric:
+    """Return a mean as it may leave beside its sums over patients."""
+    if moments is not None and min_cases > 1 and moments.cases > moments.patients:
+        # The sum over cases minus that over patients would describe the few patients with several cases.
+        return pb.MeanMetric(sum=moments.mean * mean.count, count=mean.count)
+    return pb.MeanMetric(sum=mean.sum, count=mean.count)
+
+
+def _replace_scores(leaving: Report, means: Mapping[str, pb.MeanMetric], summaries: Summaries) -> None:
+    leaving.metrics.clear()
+    for name, mean in means.items():
+        leaving.metrics[name].CopyFrom(mean)
+    if summaries != Summaries():
+        leaving.summaries.CopyFrom(summaries.message())
 
 
 def _protected(given: Mapping[str, Histogram], min_cases: int) -> dict[str, Histogram]:
@@ -81,6 +97,11 @@ def _protected(given: Mapping[str, Histogram], min_cases: int) -> dict[str, Hist
         # The total minus the other classes would be the size of the small one.
         released[min(others, key=lambda name: given[name].positive.patients)] = _WITHHELD
     return released
+
+
+def metric_facts(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, JsonValue]:
+    """Return metrics as the audit log has them: the sum over cases and their number, by name."""
+    return {name: [mean.sum, mean.count] for name, mean in sorted(metrics.items())}
 
 
 def summary_facts(leaving: Report) -> dict[str, JsonValue]:

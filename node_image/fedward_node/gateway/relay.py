@@ -7,7 +7,7 @@ import contextlib
 import hashlib
 import logging
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -16,19 +16,21 @@ from typing import TYPE_CHECKING, NoReturn, cast
 
 import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-from pydantic import JsonValue, ValidationError
+from pydantic import ValidationError
 
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter, window_options
+from fedward_node.gateway.evaluations import metric_facts as metric_facts  # its released import path
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
+from fedward_node.gateway.outgoing import Outgoing
 from fedward_protocol import job_token, rpc
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity
-from fedward_protocol.plan import MOST_METRICS, JobIdentity, Plan, explain_unreadable
+from fedward_protocol.plan import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -250,12 +252,6 @@ class Session:
         self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
-        self._requested = b""  # digest of the model whose evaluation the hub has requested
-        self._requests_test = False
-        self._is_secure = False
-        self._most_metrics = MOST_METRICS
-        self._exports = set(self._token.exports)
-        self._training_cases = 0  # as far as the trainer knows
         self.is_finished = False
 
     async def relay(self, context: AttendContext, channel: grpc.aio.Channel) -> None:
@@ -266,14 +262,19 @@ class Session:
             grpc.aio.AioRpcError: the hub refused, or the connection broke.
         """
         with self._metrics.attending():
-            hello = await self._read_hello(context)
+            received = await self._read_hello(context)
+            plan = self._plans.add(self._token, received.plan)
+            self._metrics.score = plan.evaluation.metric
+            self._metrics.most_metrics = plan.evaluation.most_metrics
+            outgoing = Outgoing(self._token, plan, self._plans.splits, self._audit, self._metrics)
+            hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)
-            if 0 < self._training_cases < self._token.min_cases:
-                detail = f"{self._training_cases} training cases, minCases is {self._token.min_cases}"
+            if not plan.is_external(self._token.site) and 0 < received.training_cases < self._token.min_cases:
+                detail = f"{received.training_cases} training cases, minCases is {self._token.min_cases}"
                 await self._decline(hello, stub, RefusedError(Reason.TOO_FEW_CASES, detail))
             call = stub.Attend()
-            up = asyncio.create_task(self._relay_up(hello, context, call))
-            down = asyncio.create_task(self._relay_down(call, context))
+            up = asyncio.create_task(self._relay_up(hello, outgoing, context, call))
+            down = asyncio.create_task(self._relay_down(plan, outgoing, call, context))
             try:
                 await asyncio.wait({up, down}, return_when=asyncio.FIRST_COMPLETED)
                 if up.done():
@@ -297,21 +298,7 @@ class Session:
         if not isinstance(message, pb.SiteMessage) or message.WhichOneof("body") != "hello":
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a hello")
         check_sender(self._token, message.hello.job, message.hello.site)
-        plan = self._plans.add(self._token, message.hello.plan)
-        self._metrics.score = plan.evaluation.metric
-        self._metrics.most_metrics = plan.evaluation.most_metrics
-        self._most_metrics = plan.evaluation.most_metrics
-        if plan.training.differential_privacy:
-            self._exports.discard("gpuUtilisation")  # it depends on the sizes of the batches, which are secret
-        self._training_cases = 0 if plan.is_external(self._token.site) else message.hello.training_cases
-        self._is_secure = plan.aggregation.is_secure
-        hello = egress.hello(message.hello, self._token.min_cases)
-        if self._is_secure:
-            hello.training_cases = 0
-        cases = {"training_cases": hello.training_cases, "validation_cases": hello.validation_cases}
-        await self._audit.write("attend", self._token, **cases)
-        _log.info("trainer connected", extra=cases)
-        return hello
+        return message.hello
 
     async def _decline(self, hello: pb.Hello, stub: FederationAsyncStub, refused: RefusedError) -> NoReturn:
         """Report to the hub why the site cannot take part any longer, and raise the reason."""
@@ -321,88 +308,41 @@ class Session:
             pass  # until the hub has recorded it
         raise refused
 
-    async def _relay_up(self, hello: pb.Hello, context: AttendContext, call: AttendCall) -> None:
+    async def _relay_up(self, hello: pb.Hello, outgoing: Outgoing, context: AttendContext, call: AttendCall) -> None:
         # If the hub has ended the call, the other direction raises the reason.
         with contextlib.suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
             await call.write(pb.SiteMessage(hello=hello))
             message: object = await context.read()
             while isinstance(message, pb.SiteMessage):
                 self._metrics.seen()
-                if (leaving := await self._filter(message)) is not None:
+                if (leaving := await outgoing.filter(message)) is not None:
                     async with self._sending:
                         await call.write(leaving)
                 message = await context.read()
             await call.done_writing()
 
-    async def _filter(self, message: pb.SiteMessage) -> pb.SiteMessage | None:
-        """Return the message to send to the hub, or None; evaluations and failures are recorded first."""
-        match message.WhichOneof("body"):
-            case "heartbeat":
-                return pb.SiteMessage(heartbeat=pb.Heartbeat())
-            case "progress":
-                progress = egress.progress(message.progress, self._exports, self._token.min_cases)
-                if self._is_secure:  # the first step's share of all steps would reveal the number of training cases
-                    progress.fraction = round(progress.fraction, 1)
-                self._metrics.show_progress(message.progress)
-                return pb.SiteMessage(progress=progress)
-            case "evaluation":
-                return await self._filter_evaluation(message.evaluation)
-            case "failure":
-                failure = egress.failure(message.failure)
-                _log.error("the trainer cannot take part; its log has the details", extra={"reason": failure.reason})
-                await self._audit.write("failure", self._token, reason=failure.reason)
-                return pb.SiteMessage(failure=failure)
-        return None
-
-    async def _filter_evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
-        plan = self._plans.get(self._token)
-        evaluation = egress.evaluation(received, self._token.min_cases, self._most_metrics)
-        evaluations.release(received, evaluation, self._token, plan)
-        if (evaluation.model_digest, evaluation.test) != (self._requested, self._requests_test):
-            _log.warning("dropped an evaluation that the hub did not request")
-            return None
-        if not self._plans.splits.allow(evaluation, self._token, plan):
-            _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
-            return None
-        self._requested = b""
-        await self._audit.write(
-            "evaluation",
-            self._token,
-            round=evaluation.round,
-            model=evaluation.model_digest.hex(),
-            split="test" if evaluation.test else "validation",
-            metrics=metric_facts(evaluation.metrics),
-            **evaluations.summary_facts(evaluation),
-        )
-        self._metrics.evaluations.inc()
-        if not evaluation.test:
-            self._metrics.show_evaluation(evaluation.metrics)
-        return pb.SiteMessage(evaluation=evaluation)
-
-    async def _relay_down(self, call: AttendCall, context: AttendContext) -> None:
+    async def _relay_down(self, plan: Plan, outgoing: Outgoing, call: AttendCall, context: AttendContext) -> None:
         # The hub is connected once it has sent something; a write succeeds without it.
         message: object = await call.read()
         with self._metrics.relayed():
             while isinstance(message, pb.HubMessage):
-                if message.WhichOneof("body") == "welcome":
-                    message.welcome.filtered = bool(self._token.required_filters)
-                if message.WhichOneof("body") == "train" and message.train.evaluate:
-                    self._requested = message.train.model.digest
-                if message.WhichOneof("body") == "evaluate":
-                    self._requested = message.evaluate.model.digest
-                    self._requests_test = message.evaluate.test
-                self.is_finished |= message.WhichOneof("body") == "finish"
-                if message.WhichOneof("body") == "masking":
-                    post = await self._masking.answer(self._token, self._plans.get(self._token), message.masking)
-                    async with self._sending:
-                        await call.write(pb.SiteMessage(masking=post))
-                elif message.WhichOneof("body") == "finish" and self._deliver is not None:
-                    await self._deliver(self._token, self._plans.get(self._token), message.finish, context)
-                else:
-                    await context.write(message)
+                outgoing.follow(message)
+                await self._pass_down(message, plan, call, context)
                 message = await call.read()
 
-
-def metric_facts(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, JsonValue]:
-    """Return metrics as the audit log has them: the sum over cases and their number, by name."""
-    return {name: [mean.sum, mean.count] for name, mean in sorted(metrics.items())}
+    async def _pass_down(self, message: pb.HubMessage, plan: Plan, call: AttendCall, context: AttendContext) -> None:
+        """Pass a message of the hub to the trainer, unless the gateway handles it."""
+        match message.WhichOneof("body"):
+            case "welcome":
+                message.welcome.filtered = bool(self._token.required_filters)
+            case "masking":
+                post = await self._masking.answer(self._token, plan, message.masking)
+                async with self._sending:
+                    await call.write(pb.SiteMessage(masking=post))
+                return
+            case "finish":
+                self.is_finished = True
+                if self._deliver is not None:
+                    await self._deliver(self._token, plan, message.finish, context)
+                    return
+        await context.write(message)

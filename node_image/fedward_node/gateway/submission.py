@@ -10,8 +10,9 @@ import hashlib
 import json
 import logging
 import tempfile
-from collections.abc import AsyncGenerator, Callable, Collection, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from shutil import rmtree
@@ -30,12 +31,12 @@ from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
-from fedward_node.gateway.relay import check_sender, metric_facts
+from fedward_node.gateway.relay import check_sender
 from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import Encoding, Filter, Model, Plan
+from fedward_protocol.plan import Encoding, Filter, Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
     BlockSource,
@@ -54,6 +55,33 @@ __all__ = ["STALL_S", "Submissions", "SubmitContext"]
 
 _RELEASE = TypeAdapter(Release)
 _log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Submission:
+    """An update that a trainer has announced.
+
+    Attributes:
+        header: as `egress` has rebuilt it.
+        loss: the patients' (ε, δ) that the trainer reports.
+        context: the trainer's call, from which the update's chunks are read.
+        channel: to the aggregator.
+    """
+
+    token: JobToken
+    plan: Plan
+    header: pb.UpdateHeader
+    loss: tuple[float, float]
+    context: SubmitContext
+    channel: grpc.aio.Channel
+
+    @property
+    def filters(self) -> tuple[Filter, ...]:
+        return (*self.plan.privacy.filters, *self.token.required_filters)
+
+    @property
+    def encoding(self) -> Encoding:
+        return "fp32" if self.plan.aggregation.is_secure else self.plan.transport.encoding
 
 
 class Submissions:
@@ -111,55 +139,83 @@ class Submissions:
         if header.samples < token.min_cases:
             raise RefusedError(Reason.TOO_FEW_CASES, f"{header.samples} training cases, minCases is {token.min_cases}")
 
-        filters = (*plan.privacy.filters, *token.required_filters)
-        is_secure = plan.aggregation.is_secure
-        if not filters and not is_secure:
-            await self._layout(header, plan, channel)  # refuses an update that is too large
-            unchanged = Release(header.digest.hex(), header.nbytes)
-            chunks = partial(self._relayed_update(header).relay, context)
-            return await self._send(token, plan, header, loss, unchanged, chunks, channel)
+        submission = _Submission(token, plan, header, loss, context, channel)
+        if plan.aggregation.is_secure:
+            return await self._submit_masked(submission)
+        if submission.filters:
+            return await self._submit_filtered(submission)
+        return await self._submit_unchanged(submission)
 
-        encoding = "fp32" if is_secure else plan.transport.encoding
-        key = self._release_key(token, header, filters, encoding)
-        # Two updates under the same masks would reveal their difference: whatever comes later, only the first is sent.
-        name = "masked" if is_secure else key.hex()[:32]
-        description = self._job_folder(token.job.uid) / f"{token.attempt}-{header.round}-{name}.json"
-        if not is_secure:
-            adopt_release(description, header, filters, encoding)
+    async def _submit_unchanged(self, submission: _Submission) -> pb.UpdateReply:
+        header = submission.header
+        await self._layout(header, submission.plan, submission.channel)  # refuses an update that is too large
+        chunks = partial(self._relayed_update(header).relay, submission.context)
+        return await self._send(submission, Release(header.digest.hex(), header.nbytes), chunks)
+
+    async def _submit_filtered(self, submission: _Submission) -> pb.UpdateReply:
+        description = self._description(submission, self._release_key(submission).hex()[:32])
+        adopt_release(description, submission.header, submission.filters, submission.encoding)
+        return await self._submit_once(submission, description)
+
+    async def _submit_masked(self, submission: _Submission) -> pb.UpdateReply:
+        # Two updates under the same masks would reveal their difference. A round therefore has one description,
+        # whatever the trainer submits later.
+        return await self._submit_once(submission, self._description(submission, "masked"))
+
+    async def _submit_once(self, submission: _Submission, description: Path) -> pb.UpdateReply:
+        """Send the release that `description` names. It is made only if it is not stored yet."""
         receipt = description.with_suffix(".receipt")
         if receipt.exists():
             return pb.UpdateReply(receipt=pb.Receipt.FromString(receipt.read_bytes()))
-
         release = await asyncio.to_thread(_find_stored, description)
         if release is None:
-            layout = await self._layout(header, plan, channel)
-            if is_secure:
-                await self._masking.wait(token, header.round)
-            raw = await self._store(header, description, context)
-            # Continues if the trainer disconnects; it will submit the same update again.
-            mask = partial(self._masking.mask, token, plan, header) if is_secure else None
-            release = await asyncio.shield(
-                self._filter(raw, layout, filters, encoding, description, key, mask, plan.model)
-            )
-
+            release = await self._make_release(submission, description)
         file = _update_file(description, release)
-        reply = await self._send(token, plan, header, loss, release, partial(file_chunks, file), channel)
+        reply = await self._send(submission, release, partial(file_chunks, file))
         if reply.WhichOneof("body") == "receipt":
             write_file(receipt, reply.receipt.SerializeToString())
             file.unlink(missing_ok=True)
         return reply
 
+    async def _make_release(self, submission: _Submission, description: Path) -> Release:
+        token, plan, header = submission.token, submission.plan, submission.header
+        layout = await self._layout(header, plan, submission.channel)
+        mask = None
+        if plan.aggregation.is_secure:
+            await self._masking.wait(token, header.round)
+            mask = partial(self._masking.mask, token, plan, header)
+        raw = await self._store(header, description, submission.context)
+        # Continues if the trainer disconnects; it will submit the same update again.
+        return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
+
     async def _send(
-        self,
-        token: JobToken,
-        plan: Plan,
-        header: pb.UpdateHeader,
-        loss: tuple[float, float],
-        release: Release,
-        chunks: Callable[[Compression, int], AsyncGenerator[bytes]],
-        channel: grpc.aio.Channel,
+        self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
     ) -> pb.UpdateReply:
-        """Charge and record an update, then send it; `loss` is the patients' (ε, δ) that the trainer reports."""
+        """Charge and record an update, then send it."""
+        token, plan, header = submission.token, submission.plan, submission.header
+        await self._charge_and_record(submission, release)
+        metrics = self._metrics.of(token.job)
+        metrics.released.inc()
+        metrics.most_metrics = plan.evaluation.most_metrics  # after a restart, an update may precede the hello
+        metrics.show_evaluation(header.report.metrics)
+        if plan.aggregation.is_secure:
+            _hide_number_of_cases(header, release)
+
+        def paced(offset: int) -> AsyncGenerator[bytes]:
+            return self._uploads.paced(token, chunks(plan.transport.compression, offset))
+
+        call = submitter(submission.channel)()
+        try:
+            return await send_update(call, header, paced, metrics.up.inc)
+        except RefusedError as refused:  # the update does not match its header; a part may have left
+            await self._audit.write("failure", token, round=header.round, digest=release.digest, reason=refused.reason)
+            raise
+        finally:
+            call.cancel()
+
+    async def _charge_and_record(self, submission: _Submission, release: Release) -> None:
+        """Charge the ledger, make the header describe the release, and write the audit record."""
+        token, header, loss = submission.token, submission.header, submission.loss
         spent, reported = await asyncio.to_thread(
             self._ledger.charge_update, token, header.round, header.digest.hex(), release.digest, release.cost, loss
         )
@@ -177,7 +233,7 @@ class Submissions:
             )
         )
         header.digest, header.nbytes = bytes.fromhex(release.digest), release.nbytes
-        is_secure = plan.aggregation.is_secure
+        is_secure = submission.plan.aggregation.is_secure
         await self._audit.write(
             "update",
             token,
@@ -185,7 +241,7 @@ class Submissions:
             digest=release.digest,
             nbytes=header.nbytes,
             samples=header.samples,
-            metrics=metric_facts(header.report.metrics),
+            metrics=evaluations.metric_facts(header.report.metrics),
             **evaluations.summary_facts(header.report),
             filters=list(release.filters),
             # Null without a guarantee; an ε of 0 would be the strongest one.
@@ -199,27 +255,6 @@ class Submissions:
             masked_with=self._masking.peers(token, header.round) if is_secure else None,
         )
         _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
-        metrics = self._metrics.of(token.job)
-        metrics.released.inc()
-        metrics.most_metrics = plan.evaluation.most_metrics  # after a restart, an update may precede the hello
-        metrics.show_evaluation(header.report.metrics)
-
-        if is_secure:
-            header.masked_samples, header.samples, header.report.steps = release.masked_samples, 0, 0
-            # The exact mean would reveal its denominator, the number of steps.
-            header.report.train_loss = float(f"{header.report.train_loss:.3g}")
-
-        def paced(offset: int) -> AsyncGenerator[bytes]:
-            return self._uploads.paced(token, chunks(plan.transport.compression, offset))
-
-        call = submitter(channel)()
-        try:
-            return await send_update(call, header, paced, metrics.up.inc)
-        except RefusedError as refused:  # the update does not match its header; a part may have left
-            await self._audit.write("failure", token, round=header.round, digest=release.digest, reason=refused.reason)
-            raise
-        finally:
-            call.cancel()
 
     def forget(self, job: str) -> None:
         """Delete all releases of a job, and its masks, which must not be used again."""
@@ -246,13 +281,16 @@ class Submissions:
         # The uid comes from the hub, so it is not used as a file name.
         return self._folder / hashlib.sha256(job.encode()).hexdigest()[:32]
 
-    def _release_key(
-        self, token: JobToken, header: pb.UpdateHeader, filters: Sequence[Filter], encoding: Encoding
-    ) -> bytes:
+    def _description(self, submission: _Submission, name: str) -> Path:
+        token = submission.token
+        return self._job_folder(token.job.uid) / f"{token.attempt}-{submission.header.round}-{name}.json"
+
+    def _release_key(self, submission: _Submission) -> bytes:
         """Return the key for an update's noise: the same only for the same update, filters and encoding."""
-        settings = json.dumps([rule.model_dump(mode="json") for rule in filters], sort_keys=True)
+        token, header = submission.token, submission.header
+        settings = json.dumps([rule.model_dump(mode="json") for rule in submission.filters], sort_keys=True)
         return derive_key(
-            self._key, token.job.uid, token.attempt, header.round, header.digest.hex(), settings, encoding
+            self._key, token.job.uid, token.attempt, header.round, header.digest.hex(), settings, submission.encoding
         )
 
     async def _layout(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> Layout:
@@ -299,16 +337,14 @@ class Submissions:
 
     async def _filter(
         self,
+        submission: _Submission,
         raw: Path,
         layout: Layout,
-        filters: Sequence[Filter],
-        encoding: Encoding,
         description: Path,
-        key: bytes,
         mask: Callable[[BlockSource, Layout], MaskedUpdate] | None,
-        settings: Model,
     ) -> Release:
         """Make a release from the update in the file `raw`, and delete that."""
+        key = self._release_key(submission)
 
         def run() -> Release:
             draft = raw.with_suffix(".draft")
@@ -317,7 +353,9 @@ class Submissions:
                     return found
                 # Read before masking: the next round deletes the masks first, and this description later.
                 before = _read_release(description) if mask else None
-                release = filter_update(raw, layout, filters, encoding, draft, key, mask, settings)
+                release = filter_update(
+                    raw, layout, submission.filters, submission.encoding, draft, key, mask, submission.plan.model
+                )
                 if before and (before.digest, before.masked_samples) != (release.digest, release.masked_samples):
                     detail = "the masked update is damaged, and the trainer has another one now"
                     raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
@@ -331,6 +369,14 @@ class Submissions:
 
         async with self._filtering:
             return await asyncio.to_thread(run)
+
+
+def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:
+    header.masked_samples = release.masked_samples
+    header.samples = 0
+    header.report.steps = 0
+    # The exact mean would reveal its denominator, the number of steps.
+    header.report.train_loss = float(f"{header.report.train_loss:.3g}")
 
 
 def _update_file(description: Path, release: Release) -> Path:

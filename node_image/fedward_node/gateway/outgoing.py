@@ -1,0 +1,108 @@
+"""Decide what leaves of the messages of one session, and record it first."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+
+from fedward_node.gateway import egress, evaluations
+from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.metrics import JobMetrics
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
+from fedward_protocol.wire import federation_pb2 as pb
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Request:
+    """An evaluation that the hub has requested."""
+
+    model_digest: bytes
+    is_test: bool
+
+
+class Outgoing:
+    """Turns a trainer's messages into those that the hub receives. Each method raises RefusedError as `egress` does."""
+
+    def __init__(
+        self, token: JobToken, plan: Plan, splits: evaluations.Splits, audit: JobAudit, metrics: JobMetrics
+    ) -> None:
+        self._token = token
+        self._plan = plan
+        self._splits = splits
+        self._audit = audit
+        self._metrics = metrics
+        self._request: _Request | None = None
+
+    def follow(self, instruction: pb.HubMessage) -> None:
+        """Note what the hub requests; a trainer can answer only that."""
+        if instruction.HasField("train") and instruction.train.evaluate:
+            self._request = _Request(instruction.train.model.digest, is_test=False)
+        elif instruction.HasField("evaluate"):
+            self._request = _Request(instruction.evaluate.model.digest, instruction.evaluate.test)
+
+    async def hello(self, received: pb.Hello) -> pb.Hello:
+        """Return the session's first message."""
+        hello = egress.hello(received, self._token.min_cases)
+        if self._plan.aggregation.is_secure:
+            hello.training_cases = 0
+        cases = {"training_cases": hello.training_cases, "validation_cases": hello.validation_cases}
+        await self._audit.write("attend", self._token, **cases)
+        _log.info("trainer connected", extra=cases)
+        return hello
+
+    async def filter(self, message: pb.SiteMessage) -> pb.SiteMessage | None:
+        """Return what leaves of any later message; None if it is dropped."""
+        match message.WhichOneof("body"):
+            case "heartbeat":
+                return pb.SiteMessage(heartbeat=pb.Heartbeat())
+            case "progress":
+                return self._progress(message.progress)
+            case "evaluation":
+                return await self._evaluation(message.evaluation)
+            case "failure":
+                return await self._failure(message.failure)
+        return None
+
+    def _progress(self, received: pb.Progress) -> pb.SiteMessage:
+        exports = set(self._token.exports)
+        if self._plan.training.differential_privacy:
+            exports.discard("gpuUtilisation")  # it depends on the sizes of the batches, which are secret
+        progress = egress.progress(received, exports, self._token.min_cases)
+        if self._plan.aggregation.is_secure:
+            # The first step's share of all steps would reveal the number of training cases.
+            progress.fraction = round(progress.fraction, 1)
+        self._metrics.show_progress(received)
+        return pb.SiteMessage(progress=progress)
+
+    async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
+        evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
+        evaluations.release(received, evaluation, self._token, self._plan)
+        if self._request != _Request(evaluation.model_digest, evaluation.test):
+            _log.warning("dropped an evaluation that the hub did not request")
+            return None
+        if not self._splits.allow(evaluation, self._token, self._plan):
+            _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
+            return None
+        self._request = None
+        await self._audit.write(
+            "evaluation",
+            self._token,
+            round=evaluation.round,
+            model=evaluation.model_digest.hex(),
+            split="test" if evaluation.test else "validation",
+            metrics=evaluations.metric_facts(evaluation.metrics),
+            **evaluations.summary_facts(evaluation),
+        )
+        self._metrics.evaluations.inc()
+        if not evaluation.test:
+            self._metrics.show_evaluation(evaluation.metrics)
+        return pb.SiteMessage(evaluation=evaluation)
+
+    async def _failure(self, received: pb.Refusal) -> pb.SiteMessage:
+        failure = egress.failure(received)
+        _log.error("the trainer cannot take part; its log has the details", extra={"reason": failure.reason})
+        await self._audit.write("failure", self._token, reason=failure.reason)
+        return pb.SiteMessage(failure=failure)
