@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +14,31 @@ from fedward_imaging.datasets.split_files import follow_split_json
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
+
+
+class _Part(Enum):
+    """Where a case belongs. The values are those of `Case.side`."""
+
+    TRAINING = TRAINING
+    VALIDATION = VALIDATION
+    TEST = TEST
+    LEFT_OUT = ""
+    UNDECIDED = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    """A case while it is being placed.
+
+    Attributes:
+        is_sound: the case could be read.
+        is_declared_test: the data set itself names it as a test case.
+    """
+
+    patient: str
+    part: _Part
+    is_sound: bool = True
+    is_declared_test: bool = False
 
 
 def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str]:
@@ -24,9 +51,8 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
     Raises:
         RefusedError: MALFORMED if the split cannot be followed; guessing another would leak held-out cases.
     """
-    declared = _declared_sides(root, cases, data)
-    patients = group_cases(cases, data.patient_pattern)
-    return _decide(declared, patients, [True] * len(cases), data.validation_fraction, seed)
+    entries = _hold_out(_declared(root, cases, data), data.validation_fraction, seed)
+    return [str(entry.part.value) for entry in entries]
 
 
 def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
@@ -34,24 +60,19 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
 
     Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
     """
-    declared = _declared_sides(folder.root, folder.cases, data)
-    is_declared_test = [side == TEST for side in declared]
+    entries = _declared(folder.root, folder.cases, data)
     for index in _of_test_patients(folder, data):
-        if declared[index] != VALIDATION:
-            declared[index] = TEST
-    patients = case_patients(folder, data, checked)
-    sound = [each.problem is None for each in checked]
-    sides = _decide(declared, patients, sound, data.validation_fraction, seed)
-    if data.test_fraction:
-        sides = _with_test(sides, is_declared_test, patients, sound, data.test_fraction, seed)
-    # A declared split may list a copy instead of the case that is kept.
-    by_content = {
-        (each.image_digest, each.label_digest): side for each, side in zip(checked, sides, strict=True) if side
-    }
-    return [
-        (side or by_content.get((each.image_digest, each.label_digest), "")) if each.is_usable else ""
-        for each, side in zip(checked, sides, strict=True)
+        if entries[index].part is not _Part.VALIDATION:
+            entries[index] = replace(entries[index], part=_Part.TEST)
+    # Reading may have joined patients, whose cases have the same images.
+    entries = [
+        replace(entry, patient=patient, is_sound=each.problem is None)
+        for entry, patient, each in zip(entries, case_patients(folder, data, checked), checked, strict=True)
     ]
+    entries = _hold_out(entries, data.validation_fraction, seed)
+    if data.test_fraction:
+        entries = _reserve_test(entries, data.test_fraction, seed)
+    return [str(part.value) for part in _parts_of_usable_cases(entries, checked)]
 
 
 def _of_test_patients(folder: Folder, data: Data) -> list[int]:
@@ -65,48 +86,71 @@ def _of_test_patients(folder: Folder, data: Data) -> list[int]:
     return [index for index in range(len(folder.cases)) if patients[index] in tested]
 
 
-def _declared_sides(root: Path | None, cases: Sequence[Case], data: Data) -> list[str | None]:
+def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Entry]:
+    """Return the cases as the data set's own split places them."""
     if root is not None:
         cases = follow_split_json(root, cases)
-    sides = [case.side for case in cases]
-    patients = group_cases(cases, data.patient_pattern)
-    if both := _patients_on(sides, patients, TRAINING) & _patients_on(sides, patients, VALIDATION):
+    entries = [
+        _Entry(patient, _Part(case.side), is_declared_test=case.side == TEST)
+        for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True)
+    ]
+    if both := _patients_in(entries, _Part.TRAINING) & _patients_in(entries, _Part.VALIDATION):
         detail = (
             f"the data set's split puts {len(both)} patients in both training and validation; keep each on one side"
         )
         raise RefusedError(Reason.MALFORMED, detail)
-    return sides
+    return entries
 
 
-def _patients_on(sides: list[str | None], patients: list[str], *wanted: str | None) -> set[str]:
-    return {patient for patient, side in zip(patients, sides, strict=True) if side in wanted}
+def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
+    """Place every case in training or validation, or leave it out. Test cases are left out at this step."""
+    reserved = _patients_in(entries, _Part.VALIDATION, _Part.TEST)
+    undecided = _patients_in(entries, _Part.UNDECIDED) - reserved
+    held_out = validation_patients(undecided, _sound_patients(entries), fraction, seed)
+
+    def part_of(entry: _Entry) -> _Part:
+        if entry.part is _Part.VALIDATION or (entry.part is _Part.UNDECIDED and entry.patient in held_out):
+            return _Part.VALIDATION
+        if entry.part in (_Part.TRAINING, _Part.UNDECIDED) and entry.patient not in reserved:
+            return _Part.TRAINING
+        return _Part.LEFT_OUT
+
+    return [replace(entry, part=part_of(entry)) for entry in entries]
 
 
-def _decide(
-    declared: list[str | None], patients: list[str], sound: list[bool], fraction: float, seed: int
-) -> list[str]:
-    reserved = _patients_on(declared, patients, VALIDATION, TEST)
-    usable = {patient for patient, is_sound in zip(patients, sound, strict=True) if is_sound}
-    held_out = validation_patients(_patients_on(declared, patients, None) - reserved, usable, fraction, seed)
-    sides = []
-    for side, patient in zip(declared, patients, strict=True):
-        if side is None:
-            side = VALIDATION if patient in held_out else TRAINING
-        would_leak = side == TRAINING and patient in reserved
-        sides.append("" if side == TEST or would_leak else side)
-    return sides
-
-
-def _with_test(
-    sides: list[str], is_declared: list[bool], patients: list[str], sound: list[bool], fraction: float, seed: int
-) -> list[str]:
+def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
     """Add the data set's own test cases or, without any, move training patients to the test. Validation stays."""
-    used = _patients_on(list(sides), patients, TRAINING, VALIDATION)
-    if any(is_declared):
-        is_test = [declared and patient not in used for declared, patient in zip(is_declared, patients, strict=True)]
+    used = _patients_in(entries, _Part.TRAINING, _Part.VALIDATION)
+    if any(entry.is_declared_test for entry in entries):
+        tested = {entry for entry in entries if entry.is_declared_test and entry.patient not in used}
     else:
-        usable = {patient for patient, is_sound in zip(patients, sound, strict=True) if is_sound}
-        training = _patients_on(list(sides), patients, TRAINING)
-        reserved = reserve_for_test(training, usable, round(fraction * len(used)), seed)
-        is_test = [side == TRAINING and patient in reserved for side, patient in zip(sides, patients, strict=True)]
-    return [TEST if tests else side for side, tests in zip(sides, is_test, strict=True)]
+        training = _patients_in(entries, _Part.TRAINING)
+        reserved = reserve_for_test(training, _sound_patients(entries), round(fraction * len(used)), seed)
+        tested = {entry for entry in entries if entry.part is _Part.TRAINING and entry.patient in reserved}
+    return [replace(entry, part=_Part.TEST) if entry in tested else entry for entry in entries]
+
+
+def _parts_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Part]:
+    """Leave out unusable cases and copies. A declared split may list a copy, whose part the kept case then takes."""
+    by_content = {
+        (each.image_digest, each.label_digest): entry.part
+        for entry, each in zip(entries, checked, strict=True)
+        if entry.part is not _Part.LEFT_OUT
+    }
+    parts = []
+    for entry, each in zip(entries, checked, strict=True):
+        if not each.is_usable:
+            parts.append(_Part.LEFT_OUT)
+        elif entry.part is _Part.LEFT_OUT:
+            parts.append(by_content.get((each.image_digest, each.label_digest), _Part.LEFT_OUT))
+        else:
+            parts.append(entry.part)
+    return parts
+
+
+def _patients_in(entries: Sequence[_Entry], *parts: _Part) -> set[str]:
+    return {entry.patient for entry in entries if entry.part in parts}
+
+
+def _sound_patients(entries: Sequence[_Entry]) -> set[str]:
+    return {entry.patient for entry in entries if entry.is_sound}
