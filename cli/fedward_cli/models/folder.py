@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
-import re
 import shutil
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -16,13 +13,13 @@ from fedward_cli.models.stores import Store
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.plan import Plan, explain_unreadable
+from fedward_protocol.spreadsheets import requote
 from fedward_protocol.tensors import read_tensors, write_tensors
 
 SITE_MODEL = "site-model.safetensors"
 """The delivered model with this site's values of `model.local`."""
 
 _AGAIN = "run `fedward models get` again"
-_NUMBER = re.compile(r"[-+]?\d+(\.\d+)?(e[-+]?\d+)?")
 
 
 def write_folder(store: Store, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
@@ -125,12 +122,5 @@ def _merge_local(folder: Path) -> None:
 
 def _quote_formulas(path: Path) -> None:
     """Keep a spreadsheet from running what the researcher's code wrote into a table."""
-
-    def as_text(cell: str) -> str:
-        is_formula = cell.lstrip().startswith(("=", "+", "-", "@")) and not _NUMBER.fullmatch(cell)
-        return f"'{cell}" if is_formula else cell
-
     text = path.read_text(encoding="utf-8-sig", errors="replace")
-    csv.field_size_limit(max(len(text), csv.field_size_limit()))
-    with path.open("w", encoding="utf-8-sig", newline="") as file:
-        csv.writer(file).writerows(map(as_text, row) for row in csv.reader(io.StringIO(text)))
+    path.write_text(requote(text), encoding="utf-8-sig", newline="")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.layouts import Case
 from fedward_imaging.io.writing import write_labels
+from fedward_protocol.spreadsheets import csv_text
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction
@@ -66,7 +66,7 @@ class Output:
         note = ". ".join(prediction.warnings)
         rows = []
         for size in prediction.sizes:
-            volume = "" if size.millilitres is None else f"{size.millilitres:.7g}"
+            volume = None if size.millilitres is None else float(f"{size.millilitres:.7g}")
             measured = (size.label.region, size.label.value, size.voxels, volume, size.label_voxels)
             rows.append((case.name, *measured, first_file(case), note))
         self._append(rows)
@@ -77,7 +77,7 @@ class Output:
 
     def _append(self, rows: Iterable[Sequence[object]]) -> None:
         with self.table.open("a", encoding="utf-8", errors="backslashreplace", newline="") as file:
-            csv.writer(file).writerows(rows)
+            file.write(csv_text(rows))
 
 
 def first_file(case: Case) -> str:

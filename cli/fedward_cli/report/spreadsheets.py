@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import csv
-import io
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
 from fedward_protocol.files import write_file
-from fedward_protocol.spreadsheets import cell
+from fedward_protocol.spreadsheets import csv_text
 
 
 def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> None:
@@ -29,11 +27,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
 
 def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:
     """Write a table. Text that a spreadsheet would run or convert gets a leading apostrophe; None is left empty."""
-    text = io.StringIO()
-    writer = csv.writer(text)
-    writer.writerow(map(cell, header))
-    writer.writerows(map(cell, row) for row in rows)
-    content = text.getvalue()
+    content = csv_text([header, *rows])
     # Excel reads UTF-8 only after a byte order mark.
     write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
 

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import csv
 import fcntl
 import hmac
-import io
 import json
 import os
 import re
@@ -20,6 +18,7 @@ from typing import Any
 
 from fedward_imaging.importing.report import CannotImportError
 from fedward_protocol.files import replacing, write_file
+from fedward_protocol.spreadsheets import csv_text
 
 MARKER = ".fedward-import"
 """In the data set: a random name for its folder in the state, and that name's pseudonym to recognise the key by."""
@@ -95,12 +94,7 @@ class State:
 
     def write_table(self, name: str, header: list[str], rows: Iterator[list[str]]) -> None:
         with replacing(self.folder / name, 0o600) as file:
-            text = io.TextIOWrapper(file, "utf-8", "backslashreplace", newline="")
-            writer = csv.writer(text)
-            writer.writerow(header)
-            # A spreadsheet would run a header's text as a formula.
-            writer.writerows([re.sub(r"^(?=[-=+@\t\r])", "'", cell) for cell in row] for row in rows)
-            text.detach()
+            file.write(csv_text([header, *rows]).encode("utf-8", "backslashreplace"))
 
 
 def default_state() -> Path:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import csv
-import io
 import math
 from collections.abc import Mapping
 from typing import Any
@@ -11,7 +9,7 @@ from typing import Any
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Evaluation, metric_name
 from fedward_protocol.scores.known_metrics import by_relevance, is_error
-from fedward_protocol.spreadsheets import cell
+from fedward_protocol.spreadsheets import csv_text
 
 _ERROR = "label_error"
 """Of a classifier: the largest distance between a probability and its label."""
@@ -27,16 +25,13 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> byte
     sign = -1 if less_is_better else 1
     rows.sort(key=lambda row: sign * row[key] if key in row else math.inf)
 
-    text = io.StringIO()
-    writer = csv.DictWriter(text, columns)
-    writer.writeheader()
-    writer.writerows(rows)
-    return text.getvalue().encode("utf-8-sig", errors="backslashreplace")
+    cells = [[row.get(column) for column in columns] for row in rows]
+    return csv_text([columns, *cells]).encode("utf-8-sig", errors="backslashreplace")
 
 
 def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
     rows: list[dict[str, Any]] = [
-        {"case": cell(case), "patient": cell(patient), "split": split}
+        {"case": case, "patient": patient, "split": split}
         for case, patient in zip(scores.cases, scores.patients, strict=True)
     ]
     for name, values in scores.values.items():
