@@ -1,12 +1,13 @@
 """`make installs`: install each extra into an empty environment outside the checkout, and use it.
 
-It downloads the newest allowed dependencies, so pytest collects this file only when it is named. The git URL installs
-the last commit, the wheel the working tree.
+It downloads the newest and the lowest allowed dependencies, so pytest collects this file only when it is named. The git
+URL installs the last commit, the wheel the working tree.
 """
 
 import os
 import shlex
 import shutil
+import socket
 import subprocess
 import sys
 import tomllib
@@ -16,6 +17,7 @@ import nibabel
 import numpy as np
 import pytest
 from tests.releases import ROOT
+from tests.unit.cli.importing.exports import LIVER, assert_labels, write_study
 from tests.unit.cli.scans import LABELS, write_site
 
 pytestmark = pytest.mark.timeout(3600)
@@ -27,7 +29,7 @@ USES = {
     "tracking": ["python -c 'from mlflow import MlflowClient'"],
     "tracker": ["python -c 'import fedward_cli.tracking.__main__, fedward_cli.tracking.mlflow_run'"],
     "imaging": ["python -c 'import fedward_imaging.survey, fedward_imaging.io.writing'"],
-    "dicom": ["python -c 'import dicomweb_client, highdicom, fedward_imaging.dicom'"],
+    "dicom": ["python -c 'import dicomweb_client, jpeg_ls, fedward_imaging.dicom'"],
     "node": ["python -m fedward_node.trainer inspect --data north --report counts.json"],
     "phantom": ["python -c 'import fedward_cli.data.phantom'"],
     "cli": ["fedward data check north", "fedward plan --site north=north", "kubectl-fedward --version"],
@@ -49,7 +51,11 @@ def shell(tmp_path):
     uv = Path(sys.executable).with_name("uv")
     subprocess.run([uv, "venv", "--quiet", "--python", sys.executable, venv], cwd=tmp_path, check=True)
     (venv / "bin/uv").symlink_to(uv)
-    environment = os.environ | {"VIRTUAL_ENV": str(venv), "PYTHONPATH": ""}
+    environment = os.environ | {
+        "VIRTUAL_ENV": str(venv),
+        "PYTHONPATH": "",
+        "no_proxy": f"127.0.0.1,{os.getenv('no_proxy', '')}",
+    }
     write_site(tmp_path / "north")
 
     def run(line, code=0):
@@ -84,8 +90,39 @@ def test_the_command_in_an_error_installs_what_is_missing(source, sources, shell
     shell("fedward data check north")
 
 
-def test_the_newest_dependencies_train_and_predict(sources, shell, tmp_path):
-    shell(f"uv pip install --upgrade 'fedward[all] @ {sources['wheel']}'")
+def install_lowest(shell, extra, wheel):
+    """Only what pyproject.toml names is direct for uv; the requirements of a wheel would be the newest."""
+    shell(f"uv pip install --resolution lowest-direct -r {shlex.quote(str(ROOT / 'pyproject.toml'))} --extra {extra}")
+    shell(f"uv pip install --no-deps 'fedward @ {wheel}'")
+
+
+@pytest.mark.parametrize("extra", USES)
+def test_an_extra_works_with_its_lowest_versions(extra, sources, shell):
+    install_lowest(shell, extra, sources["wheel"])
+    for line in USES[extra]:
+        shell(line)
+
+
+def test_the_lowest_versions_import_dicom_and_call_a_pacs(sources, shell, tmp_path):
+    install_lowest(shell, "cli", sources["wheel"])
+    write_study(tmp_path / "export", 1, {"Liver": LIVER})
+    shell("fedward data import export liver --state state")
+    assert_labels(tmp_path / "liver", {1: {"liver": LIVER}})
+
+    (tmp_path / "studies").write_text("1.2.3.4")
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        address = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        done = shell(f"fedward data import {address} new --studies studies --state state --retries 0", code=2)
+    assert "cannot be reached" in done.stderr
+
+
+@pytest.mark.parametrize("versions", ["newest", "lowest"])
+def test_the_dependencies_train_and_predict(versions, sources, shell, tmp_path):
+    if versions == "lowest":
+        install_lowest(shell, "all", sources["wheel"])
+    else:
+        shell(f"uv pip install --upgrade 'fedward[all] @ {sources['wheel']}'")
     (tmp_path / "versions.txt").write_text(shell("uv pip freeze").stdout)
     write_site(tmp_path / "new", ["fay"])
 

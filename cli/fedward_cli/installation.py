@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 _IMAGING = ("numpy", "nibabel", "scipy", "PIL", "nrrd", "SimpleITK", "tifffile")
 _MODULES = {
     "cli": ("typer", "rich", "ruamel", "yaml", "jinja2", "tensorboard", "prometheus_client", "zstandard", *_IMAGING),
-    "dicom": ("pydicom", "highdicom", "dicomweb_client"),
+    "dicom": ("pydicom", "jpeg_ls", "dicomweb_client"),
     "node": ("torch", "monai", "safetensors", "ignite"),
     "phantom": ("nilearn", "nibabel", "scipy"),
     "tracking": ("mlflow",),
