@@ -267,6 +267,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         round_opened_at=state.opened_at if state.round else 0.0,
         ended_early=state.ended_early,
         metrics=state.scores,
+        evaluated_round=state.evaluated_round,
     )
     if state.latest is not None:
         status.latest.CopyFrom(model_ref(state.latest))
@@ -304,6 +305,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         bytes_up=connection.bytes_up,
         bytes_down=connection.bytes_down,
         refusals=connection.refusals,
+        evaluated_round=site.evaluated_round if site.metrics else None,
     )
     if site.cases is not None:
         status.training_cases = site.cases.training

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates.roc import pooled_auc
+from fedward_protocol.scores.overall import mean_over_cases
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
@@ -22,8 +23,8 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
     scores = {} if auc is None else {AUC: auc}
     for name in sorted(set(names) - scores.keys()):
         means = [each.metrics[name] for each in reports if name in each.metrics and each.metrics[name].count]
-        if means:
-            scores[name] = sum(mean.sum for mean in means) / sum(mean.count for mean in means)
+        if (overall := mean_over_cases(means)) is not None:
+            scores[name] = overall
         if len(means) > 1:
             scores.setdefault(name_of_mean(name), scores[name])
     return scores

@@ -8,6 +8,7 @@ from enum import StrEnum
 
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
+from fedward_protocol.scores.overall import is_gain, is_kept
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.scores import Evaluated, combine
@@ -119,6 +120,8 @@ class JobState:
     """The sites that have tested the best model; None until it is selected."""
     best_parts: Mapping[str, int] | None = None
     """Each site's last aggregated round up to the best model; None while no score has selected one."""
+    evaluated_round: int | None = None
+    """The round of the model that `scores` are of."""
 
     @property
     def dismissed_sites(self) -> frozenset[str]:
@@ -358,17 +361,15 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
         if metrics and model is not None:
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
     scores = combine(list(reports.values()), state.metric_names)
-    state = replace(state, scores=scores or state.scores)
+    if scores:
+        state = replace(state, scores=scores, evaluated_round=model.round if model else None)
     found = scores.get(state.plan.evaluation.metric)
-    before = state.best_score
     if found is None:
         return state
-    is_worse = before is not None and (
-        found > before if state.plan.evaluation.direction == "minimize" else found < before
-    )
-    if is_worse:
-        return replace(state, evaluations_without_gain=state.evaluations_without_gain + 1)
-    # At equal scores the later model is kept, which was trained longer, but counts as no gain.
-    without_gain = state.evaluations_without_gain + 1 if found == before else 0
+    direction = state.plan.evaluation.direction
+    without_gain = 0 if is_gain(found, state.best_score, direction) else state.evaluations_without_gain + 1
+    state = replace(state, evaluations_without_gain=without_gain)
+    if not is_kept(found, state.best_score, direction):
+        return state
     parts = {name: site.part.update.round for name, site in state.sites.items() if site.part}
-    return replace(state, best=model, best_parts=parts, best_score=found, evaluations_without_gain=without_gain)
+    return replace(state, best=model, best_parts=parts, best_score=found)

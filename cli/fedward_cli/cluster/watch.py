@@ -71,6 +71,7 @@ def of_job(job: Object) -> Progress:
         metric=metric,
         label=label,
         value=(status.get("metrics") or {}).get(metric),
+        evaluated_round=status.get("evaluatedRound"),
         sites=tuple(
             SiteProgress(
                 site["name"],
@@ -79,6 +80,7 @@ def of_job(job: Object) -> Progress:
                 site.get("message", ""),
                 (site.get("metrics") or {}).get(metric),
                 round=site.get("round", 0),
+                evaluated_round=site.get("evaluatedRound"),
             )
             for site in status.get("sites") or ()
         ),

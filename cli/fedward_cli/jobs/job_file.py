@@ -22,6 +22,7 @@ from fedward_cli.jobs.new_job import new_job, site_documents
 from fedward_cli.results import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.defaults import with_defaults_of
 from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
@@ -92,6 +93,10 @@ class JobFile:
             return resolve(job, labels, self.code, FEDERATION, weights)
         except UnresolvableError as error:
             raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
+
+    def plan_to_resume(self, begun: Plan) -> Plan:
+        """Resolve the plan as it would continue a stored one: with its uid, and with the defaults of its release."""
+        return with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

@@ -20,8 +20,10 @@ from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.probes import TERMINATION_LOG
+from fedward_protocol.scores.overall import direction_warning
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
 _NOT_FOR_BUNDLES = {
@@ -63,6 +65,8 @@ def caveats(job: JobFile) -> Iterator[str]:
     """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
     if job.site_data:
         yield from (f"warning: {finding}" for finding in job.site_data.unsolved(job.job.spec.training))
+    if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
+        yield f"warning: {warning}"
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"

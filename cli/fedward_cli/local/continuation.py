@@ -54,7 +54,7 @@ def longer_plan(folder: Folder, job: JobFile) -> Plan | None:
     if not folder.plan.exists() or not has_same_data(folder, job):
         return None
     before = folder.read_plan()
-    plan = job.plan(before.job.uid)
+    plan = job.plan_to_resume(before)
     rounds = plan.rounds.model_copy(update={"count": before.rounds.count})
     is_longer = 0 < before.rounds.count < plan.rounds.count
     return plan if is_longer and plan.model_copy(update={"rounds": rounds}) == before else None

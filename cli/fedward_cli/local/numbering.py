@@ -69,7 +69,7 @@ def is_run_of(path: Path, job: JobFile) -> bool:
     try:
         before = folder.read_plan()
         explicit = with_stored_choices(job, path) or job
-        return explicit.plan(before.job.uid) == before and has_same_data(folder, explicit)
+        return explicit.plan_to_resume(before) == before and has_same_data(folder, explicit)
     except (OSError, InputError):
         return False
 

@@ -50,6 +50,7 @@ from fedward_cli.tracking.points import TensorBoard
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe
+from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.wire import federation_pb2 as pb
 
 COMPLETED, FAILED = 0, 3
@@ -191,6 +192,8 @@ class _Run:
                 patch = " × ".join(map(str, plan.training.patch))
                 chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
                 say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
+            if warning := direction_warning(plan.evaluation, plan.data.regions):
+                say(f"warning: {warning}")
             self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric)
             self.tensorboard.write(self.history.records, read_closed(self.folder.out))
             result = await self._federate()

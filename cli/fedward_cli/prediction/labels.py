@@ -13,6 +13,7 @@ from fedward_cli.results import LABELS, Record, parse
 from fedward_cli.runs.label_values import read_label_values
 from fedward_imaging.datasets.layouts import find_cases, region_names
 from fedward_imaging.segmentation.prediction.label_values import values_in
+from fedward_protocol.datasets.label_values import outermost_first
 from fedward_protocol.plan import Data, LabelValue
 from fedward_protocol.reasons import RefusedError
 
@@ -129,8 +130,7 @@ def _from_training_data(model: TrainedModel) -> Labels | None:
 
 def _by_convention(data: Data) -> Labels:
     if regions := data.regions:
-        # A region of more labels may contain one of fewer, so it is painted first.
-        order = sorted(region_names(data), key=lambda region: -len(regions[region]))
+        order = outermost_first({region: regions[region] for region in region_names(data)})
         values = {region: number for number, region in enumerate(order, 1)}
         source = "numbering the regions"
     else:

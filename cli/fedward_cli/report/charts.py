@@ -10,7 +10,7 @@ from fedward_cli.report import data
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.results import Result, RoundRecord, Score
 from fedward_cli.results.rounds import pooled_aucs
-from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates.intervals import Estimate
 
 _MAX_COLOURED_SITES = 8
@@ -51,10 +51,9 @@ class Plot:
 def plot(title: str, records: tuple[RoundRecord, ...], metric: str, result: Result) -> Plot | None:
     """Draw a metric's curves between 0 and 1, or its range if that is wider; None if it was never measured."""
     curves = data.curves(records, metric)
-    pooled = pooled_aucs(records) if metric == AUC else {}
     if not curves:
         return None
-    mean = pooled or data.mean_curve(curves)
+    mean = data.overall_curve(records, metric)
     values = [value for curve in curves.values() for value in curve.values()]
     low, high = min(0.0, *values), max(1.0, *values)
     rounds = max(result.rounds_done, *mean, 1)
@@ -71,10 +70,16 @@ def plot(title: str, records: tuple[RoundRecord, ...], metric: str, result: Resu
     return Plot(
         title,
         [line(site, curve, -1 if is_crowd else index) for index, (site, curve) in enumerate(curves.items())],
-        line("pooled" if pooled else "mean of the sites", mean, -1),
+        line(_name_of_overall(metric, records), mean, -1),
         [(str(number), number / rounds * _PLOT_WIDTH) for number in range(0, rounds + 1, step)],
         [(f"{low + part * (high - low):.3g}", (1 - part) * _PLOT_HEIGHT) for part in (0, 0.25, 0.5, 0.75, 1)],
     )
+
+
+def _name_of_overall(metric: str, records: Sequence[RoundRecord]) -> str:
+    if metric == AUC and pooled_aucs(records):
+        return "pooled"
+    return "overall" if name_of_mean(metric) == metric else "mean of the sites"
 
 
 @dataclass(frozen=True, slots=True)

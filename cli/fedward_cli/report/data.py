@@ -6,10 +6,13 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from fedward_cli.results import Baselines, Metrics, Result, RoundRecord
+from fedward_cli.results.metrics import overall_score
+from fedward_cli.results.rounds import pooled_aucs
 from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
 _GROUPS = {"dice": "Dice, 0 to 1, higher is better", "hd95": "HD95 in mm, lower is better"}
+"""The headings with which `columns` was released; the report no longer has that table."""
 _HEADINGS = {"": "mean", "wt": "WT", "tc": "TC", "et": "ET", "et_present": "ET*"}
 """Of the regions of BraTS, in the order of the columns."""
 _MAX_OTHER_METRICS = 6
@@ -31,8 +34,7 @@ class Column:
 
 def columns(result: Result) -> list[Column]:
     """Return the metrics of the delivered model: Dice, HD95, then others by name. Kept as released API."""
-    task = result.segmentation
-    regions = task.regions if task and not task.is_brats else ()
+    regions = () if result.is_brats else result.regions
     in_table_of_labels = {f"{kind}_{region}" for kind in _GROUPS for region in regions}
     found: dict[str, dict[str, float]] = {}
     for site in result.sites:
@@ -44,7 +46,7 @@ def columns(result: Result) -> list[Column]:
     for name, values in sorted(found.items()):
         kind, _, region = name.partition("_")
         is_known = kind in _GROUPS
-        choose = max if kind == "hd95" or result.minimizes(name) else min
+        choose = max if result.direction_of(kind if is_known else name) < 0 or result.minimizes(name) else min
         worst = choose(values, key=values.__getitem__)
         (known if is_known else others).append(
             Column(
@@ -70,6 +72,17 @@ def curves(records: Iterable[RoundRecord], metric: str) -> dict[str, dict[int, f
         if mean is not None and mean.value is not None:
             found.setdefault(record.site, {})[record.evaluated_round] = mean.value
     return dict(sorted(found.items()))
+
+
+def overall_curve(records: Sequence[RoundRecord], metric: str) -> dict[int, float]:
+    """Return the overall score of each model, by which the best one is selected."""
+    by_model: dict[int, dict[str, Metrics]] = {}
+    for record in records:
+        if record.metrics:
+            by_model.setdefault(record.evaluated_round, {})[record.site] = record.metrics
+    pooled = pooled_aucs(records)
+    scores = {number: overall_score(metric, sites.values(), pooled.get(number)) for number, sites in by_model.items()}
+    return {number: score for number, score in sorted(scores.items()) if score is not None}
 
 
 def mean_curve(by_site: dict[str, dict[int, float]]) -> dict[int, float]:

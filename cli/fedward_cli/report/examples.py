@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import base64
-import colorsys
 import math
 import zipfile
 import zlib
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fedward_cli.results import EXAMPLES
+from fedward_protocol.scores import brats
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-BRATS_NAMES = {"wt": "whole tumour", "tc": "tumour core", "et": "enhancing tumour"}
-_COLOURS = ((86, 180, 233), (240, 162, 46), (245, 230, 99), (43, 181, 140), (224, 139, 192), (232, 103, 44))
+BRATS_NAMES = brats.NAMES
 _OUTLINE = 6
 """Width in pixels; a page shows slices at about a quarter of their size."""
 _LARGEST = 512
@@ -34,7 +34,7 @@ class Example:
     regions: list[str]
     images: list[str]
     dice: float | None
-    legend: dict[str, tuple[int, ...]] = field(default_factory=dict)
+    legend: Mapping[str, tuple[int, ...]] = field(default_factory=dict)
     """The colour of each region that the slice shows."""
 
 
@@ -57,10 +57,11 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
     """Convert a slice [x, y] or [region, x, y] to images; of a volume with the front up and the right on the left."""
     import numpy as np
 
+    from fedward_imaging.outlines import as_viewed, colour
+
     stride = math.ceil(max(arrays[f"image_{index}"].shape) / _LARGEST)
-    step = stride if is_2d else -stride
     scan, truth, prediction = (
-        np.nan_to_num(arrays[f"{name}_{index}"])[..., ::step, ::step].swapaxes(-1, -2)
+        as_viewed(np.nan_to_num(arrays[f"{name}_{index}"]), is_2d=is_2d)[..., ::stride, ::stride]
         for name in ("image", "truth", "prediction")
     )
     regions = [BRATS_NAMES.get(name, name) for name in arrays["regions"].tolist()]
@@ -68,7 +69,7 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
         raise ValueError(f"slices of {scan.shape}, {truth.shape} and {prediction.shape}")
     images = [_png(scan, truth[:0]), _png(scan, truth), _png(scan, prediction)]
     dice = arrays.get(f"dice_{index}")
-    legend = {name: _colour(row) for row, name in enumerate(regions) if truth[row].any() or prediction[row].any()}
+    legend = {name: colour(row) for row, name in enumerate(regions) if truth[row].any() or prediction[row].any()}
     return Example(site, label, regions, images, None if dice is None or np.isnan(dice) else float(dice), legend)
 
 
@@ -77,25 +78,14 @@ def _png(scan: NDArray[Any], regions: NDArray[Any]) -> str:
     import numpy as np
     from PIL import Image
 
+    from fedward_imaging.outlines import colour, outline
+
     scale = np.ones((math.ceil(480 / max(scan.shape)),) * 2, np.uint8)
     grey = np.kron((np.clip(scan, 0, 1) * 255).astype(np.uint8), scale)
     pixels = np.stack([grey] * 3, axis=-1)
     for row, region in enumerate(regions):
-        if not region.any():
-            continue
-        inside = np.pad(np.kron(region > 0, scale).astype(bool), _OUTLINE)
-        centre = (slice(_OUTLINE, -_OUTLINE),) * 2
-        core = inside[centre].copy()
-        for axis, shift in ((0, _OUTLINE), (0, -_OUTLINE), (1, _OUTLINE), (1, -_OUTLINE)):
-            core &= np.roll(inside, shift, axis)[centre]
-        pixels[inside[centre] & ~core] = _colour(row)
+        if region.any():
+            pixels[outline(np.kron(region > 0, scale).astype(bool), _OUTLINE)] = colour(row)
     buffer = BytesIO()
     Image.fromarray(pixels).save(buffer, "PNG", optimize=True)
     return "data:image/png;base64," + base64.b64encode(buffer.getvalue()).decode()
-
-
-def _colour(region: int) -> tuple[int, ...]:
-    if region < len(_COLOURS):
-        return _COLOURS[region]
-    hue = region * 0.618034 % 1  # the golden ratio keeps neighbours apart
-    return tuple(round(255 * part) for part in colorsys.hsv_to_rgb(hue, 0.5 + 0.2 * (region % 3), 1))

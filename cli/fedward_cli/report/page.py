@@ -8,8 +8,8 @@ from fedward_cli.report import charts, data, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
-from fedward_cli.report.examples import BRATS_NAMES, read_examples
 from fedward_cli.report.examples import Example as Example
+from fedward_cli.report.examples import read_examples
 from fedward_cli.report.model_card import write_model_card
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import cautions, limits, scoreboard
@@ -27,6 +27,7 @@ from fedward_cli.results import (
     shown_metric,
 )
 from fedward_protocol.files import write_file
+from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
 
 _MOST_PLOTS = 4
@@ -48,6 +49,7 @@ def write_report(out: Path) -> Path:
     task = result.segmentation
     is_2d = task is not None and task.dimensions == 2
     warnings = read_warnings(out)
+    baselines = read_baselines(out)
     text = render(
         "report.html",
         result=result,
@@ -58,7 +60,8 @@ def write_report(out: Path) -> Path:
         limits=list(limits(board, result)),
         charts=charts,
         plots=_plots(metric, result, records) if result.rounds_planned else [],
-        arms=data.compare(result, read_baselines(out), metric),
+        baselines=baselines,
+        arms=data.compare(result, baselines, metric),
         examples=read_examples(out, is_2d=is_2d),
         is_2d=is_2d,
         warnings=warnings,
@@ -78,10 +81,10 @@ def write_report(out: Path) -> Path:
 
 def _plots(metric: str, result: Result, records: tuple[RoundRecord, ...]) -> list[Plot]:
     """Draw the job's metric, or the most relevant ones if it names none."""
-    titles = {metric: wording.title(metric)}
+    titles = {metric: wording.axis_title(metric, result)}
     if result.is_brats:
-        titles |= {f"dice_{region}": f"Dice of the {name}" for region, name in BRATS_NAMES.items()}
+        titles |= {f"dice_{region}": f"Dice of the {name}" for region, name in brats.NAMES.items()}
     elif not result.metric:
         names = by_relevance(name for record in records for name in record.metrics)
-        titles |= {name: wording.title(name) for name in names[:_MOST_PLOTS]}
+        titles |= {name: wording.axis_title(name, result) for name in names[:_MOST_PLOTS]}
     return [drawn for name, title in titles.items() if (drawn := plot(title, records, name, result))]

@@ -6,19 +6,18 @@ import re
 from collections.abc import Iterator
 
 from fedward_cli.report import wording
-from fedward_cli.report.examples import BRATS_NAMES
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
 from fedward_cli.results.metrics import OF_SITES, split_name
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
 _MOST_SITE_COLUMNS = 4
 _FEW_PATIENTS = 50
-_BRATS_LABELS = BRATS_NAMES | {"et_present": "enhancing tumour, where present"}
 
 
 class SplitScores:
@@ -56,6 +55,21 @@ class SplitScores:
     def headline(self) -> Score | None:
         """The one score to quote; None if the job names no metric and none is a known measure of quality."""
         return self.get("", *self.main) if self._is_chosen or is_quality(self.main[0]) else None
+
+    @property
+    def selection(self) -> str:
+        """A sentence with the score that selected the model, if the validation's table has another figure."""
+        shown = self.get("", *self.main) if self._is_chosen and self.split == "validation" else None
+        if shown is None or self._result.score is None:
+            return ""
+        selected = wording.number(self._result.score, shown)
+        if selected == _value(shown):
+            return ""
+        unit = "site" if shown.statistic == "mean of sites" else "patient"
+        return (
+            f"Progress and the choice of the model count each case once, which gives {self.name(*self.main)} "
+            f"{selected}; the {_value(shown)} here counts each {unit} once."
+        )
 
     def worst(self, metric: str, label: str = "") -> Score | None:
         """Return the score of the worst-served site, if there are several and the metric has a known direction."""
@@ -110,7 +124,7 @@ class SplitScores:
     def labels(self) -> list[str]:
         """The regions or classes that have a score."""
         found = {label for _, _, label in self._scores if label}
-        regions = [region for region in _BRATS_LABELS if region in found]
+        regions = [region for region in brats.LABELS if region in found]
         return regions + sorted(found - set(regions), key=_natural_order)
 
     @property
@@ -161,7 +175,7 @@ class SplitScores:
         return "better" if direction * gain.value > 0 else "worse"
 
     def _label_name(self, label: str) -> str:
-        return _BRATS_LABELS.get(label, label) if self._result.is_brats else label
+        return brats.LABELS.get(label, label) if self._result.is_brats else label
 
 
 def scoreboard(result: Result) -> list[SplitScores]:

@@ -6,16 +6,26 @@ from datetime import timedelta
 
 from fedward_cli.report.table import UNKNOWN
 from fedward_cli.results import Result, Score, SiteResult, Split
-from fedward_cli.results.metrics import OF_SITES
-
-_TITLES = {"dice": "Dice", "hd95": "HD95", "surface_dice": "surface Dice", "auc": "AUC"}
+from fedward_cli.results.metrics import OF_SITES, split_name
+from fedward_protocol.scores.known_metrics import digits_of, known_metric
 
 
 def title(metric: str) -> str:
     """Return a metric's name as the literature writes it."""
     if metric.endswith(OF_SITES):
         return f"mean of the sites' {title(metric.removesuffix(OF_SITES))}"
-    return _TITLES.get(metric, metric)
+    known = known_metric(metric)
+    return known.label if known else metric
+
+
+def axis_title(name: str, result: Result) -> str:
+    """Return the title of a plot: "HD95 of liver in mm, lower is better"."""
+    metric, region = split_name(name, result.regions)
+    text = f"{title(metric)} of {region}" if region else title(metric)
+    known = known_metric(metric)
+    if known and known.unit and result.segmentation:  # a program may use another unit
+        text += f" in {known.unit}"
+    return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
 
 def figure(score: Score | None) -> str:
@@ -33,7 +43,7 @@ def number(value: float, score: Score) -> str:
     size = max(abs(each or 0) for each in (score.value, score.low, score.high))
     if size >= 1e6 or 0 < size < 0.002:
         return f"{value:{sign}.2g}"
-    digits = 1 if size >= 100 else 2 if score.metric == "hd95" else 3
+    digits = 1 if size >= 100 else digits_of(score.metric)
     return f"{value:{sign}.{digits}f}"
 
 

@@ -8,6 +8,7 @@ from fedward_cli.results.metrics import Metrics
 from fedward_cli.results.records import (
     BASELINES,
     Duration,
+    Number,
     Record,
     parse,
 )
@@ -18,6 +19,8 @@ class BaselineRun(Record):
 
     sites: dict[str, Metrics]
     seconds: Duration = 0.0
+    round: Number | None = None
+    """Of the model that was selected. Releases before 0.3.0 selected none, and scored the last round."""
 
 
 class Baselines(Record):
@@ -25,6 +28,11 @@ class Baselines(Record):
 
     local: dict[str, BaselineRun] = {}
     central: BaselineRun | None = None
+
+    @property
+    def are_selected(self) -> bool:
+        """Whether each model was selected as the federation's was."""
+        return all(run.round is not None for run in (*self.local.values(), self.central) if run)
 
 
 def read_baselines(out: Path) -> Baselines | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from fedward_cli.results.records import (
     Count,
@@ -10,12 +10,15 @@ from fedward_cli.results.records import (
     Value,
 )
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
+from fedward_protocol.scores.known_metrics import split_name as split_name
+from fedward_protocol.scores.overall import mean_of_sites, mean_over_cases
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
 """Ends the name of a mean of AUCs."""
 
-BRATS_LABELS = ("wt", "tc", "et", "et_present")
+BRATS_LABELS = tuple(brats.LABELS)
 
 
 class Mean(Record):
@@ -45,15 +48,6 @@ def shown_overall(chosen: str, overall: Mapping[str, float]) -> tuple[str, str]:
     return metric, name_of_mean(metric) if name_of_mean(metric) in overall else metric
 
 
-def split_name(name: str, regions: Collection[str]) -> tuple[str, str]:
-    """Split `dice_liver` into metric and region; other names have no region."""
-    for metric in ("dice", "hd95", "surface_dice"):
-        region = name.removeprefix(f"{metric}_")
-        if region != name and (region in regions or region in BRATS_LABELS):
-            return metric, region
-    return name, ""
-
-
 def overall_metrics(by_site: dict[str, Metrics], pooled_auc: float | None) -> dict[str, float]:
     """Return the means over sites, except that `auc` is the pooled AUC if there is one."""
     found = mean_over_sites(by_site)
@@ -64,9 +58,17 @@ def overall_metrics(by_site: dict[str, Metrics], pooled_auc: float | None) -> di
 
 def mean_over_sites(by_site: dict[str, Metrics]) -> dict[str, float]:
     """Return the mean of each metric over the sites that measured it; each site counts the same."""
-    values: dict[str, list[float]] = {}
-    for metrics in by_site.values():
-        for name, mean in metrics.items():
-            if mean.value is not None:
-                values.setdefault(name, []).append(mean.value)
-    return {name: sum(found) / len(found) for name, found in sorted(values.items())}
+    names = sorted({name for metrics in by_site.values() for name in metrics})
+    means = {name: mean_of_sites(_means(name, by_site.values())) for name in names}
+    return {name: value for name, value in means.items() if value is not None}
+
+
+def overall_score(metric: str, sites: Iterable[Metrics], pooled_auc: float | None) -> float | None:
+    """Return the figure by which the aggregator selects a model: the pooled AUC, or else the mean over cases."""
+    if metric == AUC and pooled_auc is not None:
+        return pooled_auc
+    return mean_over_cases(_means(metric, sites))
+
+
+def _means(metric: str, sites: Iterable[Metrics]) -> list[Mean]:
+    return [metrics[metric] for metrics in sites if metric in metrics]

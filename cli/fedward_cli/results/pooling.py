@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from statistics import fmean
@@ -15,9 +14,9 @@ from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates import roc
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
+from fedward_protocol.scores.known_metrics import known_metric
+from fedward_protocol.scores.overall import mean_of_sites
 from fedward_protocol.scores.summaries import Summaries
-
-_LIMITS = {"dice": (0.0, 1.0), "surface_dice": (0.0, 1.0), "accuracy": (0.0, 1.0), "hd95": (0.0, math.inf)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,11 +71,9 @@ class Pool:
         moments = [part.summaries.moments.get(name, Moments()) for part in parts]
         if all(_is_usable(each) for each in moments):
             total = sum(moments, Moments())
-            is_binary = total.sum == total.squares == total.cubes
-            limits = _LIMITS.get(metric, (0.0, 1.0) if is_binary else UNLIMITED)
-            return self._score(site, metric, label, **_estimated(total, limits))
+            return self._score(site, metric, label, **_estimated(total, _limits(metric, total)))
         means = [part.metrics[name] for part in parts]
-        value = fmean(mean.sum / mean.count for mean in means)
+        value = mean_of_sites(means)
         is_counted = all(part.states_cases or part.metrics[name].count > 1 for part in parts)
         is_built_in = bool(self._regions)
         cases = sum(mean.count for mean in means) if is_counted or is_built_in else None
@@ -132,6 +129,14 @@ class Pool:
 
 def _is_usable(moments: Moments) -> bool:
     return moments.patients > 0 and moments.squares <= LARGEST
+
+
+def _limits(metric: str, moments: Moments) -> tuple[float, float]:
+    known = known_metric(metric)
+    if known and known.limits:
+        return known.limits
+    is_binary = moments.sum == moments.squares == moments.cubes
+    return (0.0, 1.0) if is_binary else UNLIMITED
 
 
 def _estimated(moments: Moments, limits: tuple[float, float]) -> dict[str, Any]:

@@ -22,7 +22,8 @@ from fedward_cli.results.records import (
     parse,
 )
 from fedward_cli.results.scores import RocCurve, Score
-from fedward_protocol.scores.known_metrics import is_error, is_quality
+from fedward_protocol.scores import brats
+from fedward_protocol.scores.known_metrics import Direction, direction_of
 
 
 class Problem(Record):
@@ -115,7 +116,7 @@ class Result(Record):
     """Why training ended before its last round."""
     metric: str = ""
     """The metric that chooses the best model."""
-    direction: Literal["maximize", "minimize"] = "maximize"
+    direction: Direction = "maximize"
     model: ModelRecord | None = None
     metrics: dict[str, Value] = {}
     """Of the delivered model on the validation cases: means over sites; `auc` is pooled if there are histograms."""
@@ -128,6 +129,8 @@ class Result(Record):
     scores: tuple[Score, ...] = ()
     """Of the delivered model, once the run has ended; see `scores_of`."""
     roc: tuple[RocCurve, ...] = ()
+    score: Value | None = None
+    """The overall score of the delivered model in `metric`: the mean over the validation cases, or the pooled AUC."""
 
     @property
     def regions(self) -> tuple[str, ...]:
@@ -138,14 +141,14 @@ class Result(Record):
     def is_brats(self) -> bool:
         """Whether the regions are those of BraTS. Results of earlier releases show it only by their metrics."""
         if self.segmentation:
-            return self.segmentation.is_brats
+            return self.segmentation.is_brats or brats.is_brats(self.regions)
         return any("dice_et_present" in site.metrics for site in self.sites)
 
     def direction_of(self, metric: str) -> int:
         """Return 1 if higher values of a metric are better, -1 if lower ones are, and 0 if that is unknown."""
-        if metric == split_name(self.metric, self.regions)[0]:
-            return 1 if self.direction == "maximize" else -1
-        return -1 if is_error(metric) else int(is_quality(metric))
+        is_chosen = metric == split_name(self.metric, self.regions)[0]
+        direction = self.direction if is_chosen else direction_of(metric, self.regions)
+        return {"maximize": 1, "minimize": -1, None: 0}[direction]
 
     def minimizes(self, metric: str) -> bool:
         """Return whether lower values of a metric are better."""

@@ -173,7 +173,7 @@ def begin(folder: Folder, job: JobFile, *, again: bool = True) -> Attempt:
         before = folder.read_plan()
         if folder.attempt.exists():
             last = parse(_AttemptRecord, folder.attempt.read_bytes(), str(folder.attempt))
-        plan = job.plan(before.job.uid)
+        plan = job.plan_to_resume(before)
         if plan != before:
             old = plan_fields(before.model_copy(update={"job": before.job}))  # with the defaults of newer fields
             new = plan_fields(plan)

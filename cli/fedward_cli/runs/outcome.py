@@ -25,7 +25,7 @@ from fedward_cli.results import (
     SiteResult,
     write_record,
 )
-from fedward_cli.results.metrics import overall_metrics
+from fedward_cli.results.metrics import overall_metrics, overall_score
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
 from fedward_cli.runs import unchanged
@@ -38,11 +38,14 @@ from fedward_imaging.datasets.layouts import region_names
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.brats import is_brats
+from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
 NOT_EVALUATED = "NotEvaluated"
+WRONG_DIRECTION = "WrongDirection"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,8 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
     model_round = model.round if model else -1
     sites = tuple(_site(name, plan, history, model_round) for name in plan.sites)
+    by_site = {site.name: site.metrics for site in sites}
+    pooled_auc = pooled_aucs(history.records).get(model_round)
     task = _segmentation(plan)
     regions = task.regions if task else ()
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
@@ -109,9 +114,8 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         )
         if model
         else None,
-        metrics=overall_metrics(
-            {site.name: site.metrics for site in sites}, pooled_aucs(history.records).get(model_round)
-        ),
+        metrics=overall_metrics(by_site, pooled_auc),
+        score=overall_score(plan.evaluation.metric, by_site.values(), pooled_auc),
         scores=tuple(score for pool in pools for score in pool.scores()),
         roc=tuple(curve for pool in pools for curve in pool.curves()),
         sites=sites,
@@ -120,6 +124,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         aggregate_seconds=sum(closed.aggregate_seconds for closed in history.closed.values()),
         failure=ending.failure,
         problems=(
+            *_wrong_direction(plan),
             *missing,
             *ending.problems,
             *unchanged.of_federation(history.closed),
@@ -129,13 +134,18 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     )
 
 
+def _wrong_direction(plan: Plan) -> list[Problem]:
+    warning = direction_warning(plan.evaluation, plan.data.regions)
+    return [Problem(reason=WRONG_DIRECTION, detail=warning)] if warning else []
+
+
 def _segmentation(plan: Plan) -> Segmentation | None:
     if not plan.model.is_built_in:
         return None
     dimensions: Literal[2, 3] = 2 if len(plan.training.patch) == 2 else 3
     return Segmentation(
         regions=region_names(plan.data),
-        is_brats=plan.data.regions is None,
+        is_brats=is_brats(region_names(plan.data)),
         dimensions=dimensions,
         surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
     )

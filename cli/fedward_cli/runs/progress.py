@@ -18,6 +18,7 @@ class SiteProgress:
         reason, message: why it is in this state.
         value: the job's metric on this site's validation cases.
         stage, fraction: what the trainer is doing; known for local runs only.
+        evaluated_round: of the model that `value` is of; None if it is unknown.
     """
 
     name: str
@@ -28,6 +29,7 @@ class SiteProgress:
     stage: str = ""
     fraction: float = 0.0
     round: int = 0
+    evaluated_round: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +42,7 @@ class Progress:
         outcome: how the job ended; None while it runs.
         started: when this attempt started, in ISO 8601.
         label: the name of `value` for people, if not `metric`; that of a mean of AUCs ends in `_mean_of_sites`.
+        evaluated_round: of the model that `value` is of; 0 is the initial one, and None unknown.
     """
 
     name: str
@@ -55,6 +58,7 @@ class Progress:
     attempt: int = 0
     started: str | None = None
     label: str = field(default="", compare=False)
+    evaluated_round: int | None = None
 
 
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
@@ -73,6 +77,7 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
         metric=metric,
         label=label,
         value=dict(status.metrics).get(metric),
+        evaluated_round=_evaluated_round(status),
         sites=tuple(
             SiteProgress(
                 site.name,
@@ -81,10 +86,15 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
                 value=scores.get(site.name),
                 stage=site.progress.stage if site.state == "Training" else "",
                 fraction=site.progress.fraction,
+                evaluated_round=_evaluated_round(site),
             )
             for site in status.sites
         ),
     )
+
+
+def _evaluated_round(status: pb.JobStatus | pb.SiteStatus) -> int | None:
+    return status.evaluated_round if status.HasField("evaluated_round") else None
 
 
 def _state(site: pb.SiteStatus, attempt: int) -> str:

@@ -46,6 +46,8 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
 def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:
     yield f"{split.split}: {split.meaning}"
     yield from _indented(split.overview())
+    if split.selection:
+        yield f"  {split.selection}"
     if not in_detail:
         return
     if len(split.sites) > 1:

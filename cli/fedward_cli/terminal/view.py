@@ -17,6 +17,7 @@ from rich.text import Text
 from fedward_cli.errors import printable
 from fedward_cli.runs.progress import Progress, SiteProgress
 from fedward_cli.terminal.remaining import RemainingTime, in_words
+from fedward_protocol.scores.known_metrics import digits_of
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
@@ -84,7 +85,7 @@ class LiveTable(View):
         for site in shown:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
             state = _STAGES.get(site.stage, site.state) + fraction
-            value = f"{site.value:.3f}" if site.value is not None else ""
+            value = _score(site, progress)
             table.add_row(
                 site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site), no_wrap=bool(others))
             )
@@ -114,16 +115,26 @@ def _tally(sites: Sequence[SiteProgress]) -> Text:
 
 def _summary(progress: Progress, seconds_left: float | None) -> str:
     there = sum(site.state in _HEALTHY and site.state != "Absent" for site in progress.sites)
+    score = _score(progress, progress)
     parts = (
         f"{progress.name}: {progress.state}",
         f"round {progress.round}/{progress.rounds}" if progress.rounds and progress.round else "",
         f"{there} of {len(progress.sites)} sites" if progress.sites and not progress.outcome else "",
-        f"{progress.label or progress.metric} {progress.value:.3f}" if progress.value is not None else "",
+        f"{progress.label or progress.metric} {score}" if score else "",
         in_words(seconds_left) if seconds_left is not None else "",
         # A healthy state's message repeats the round.
         progress.message if progress.state not in ("Training", "Aggregating", "Evaluating") else "",
     )
     return ", ".join(filter(None, parts))
+
+
+def _score(scored: Progress | SiteProgress, job: Progress) -> str:
+    """Return a score with the round of its model. That of the initial model is no progress, unless nothing trains."""
+    is_untrained = scored.evaluated_round == 0 and job.rounds > 0
+    if scored.value is None or is_untrained:
+        return ""
+    value = f"{scored.value:.{digits_of(job.metric)}f}"
+    return f"{value} after round {scored.evaluated_round}" if scored.evaluated_round else value
 
 
 def _why(site: SiteProgress) -> str:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_cli.results import ClosedRound, Result, RoundRecord
-from fedward_cli.results.metrics import Metrics, overall_metrics
+from fedward_cli.results.metrics import Metrics, overall_metrics, overall_score
 from fedward_cli.results.rounds import pooled_aucs
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
@@ -86,11 +86,8 @@ def _measured(parts: Sequence[RoundRecord], chosen_by: str) -> dict[str, float]:
     pooled_auc = pooled_aucs(parts).get(parts[0].evaluated_round)
     values = overall_metrics({part.site: part.metrics for part in parts}, pooled_auc)
     values = _with_named_means(values, [part.metrics for part in parts], is_pooled=pooled_auc is not None)
-    means = [part.metrics[chosen_by] for part in parts if chosen_by in part.metrics]
-    if count := sum(mean.count for mean in means):
-        values[f"{chosen_by}_over_cases"] = sum(mean.sum for mean in means) / count
-    if chosen_by == AUC and pooled_auc is not None:
-        values[f"{AUC}_over_cases"] = pooled_auc
+    if (overall := overall_score(chosen_by, (part.metrics for part in parts), pooled_auc)) is not None:
+        values[f"{chosen_by}_over_cases"] = overall
     return values
 
 

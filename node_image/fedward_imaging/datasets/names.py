@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import re
 import unicodedata
 from collections.abc import Iterable
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.channels import is_ct as is_ct
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
-
-_CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|hounsfield")
-# These may stand beside "CT" in the name of a channel that holds no Hounsfield units.
-_OTHER_WORD = re.compile(r"pet|suv|spect|mri?|mask|seg|dose|cbf|cbv|mtt|tmax|micro|cone")
 
 
 def plain_channel(name: str) -> str:
@@ -29,16 +25,6 @@ def distinct_channels(names: Iterable[str]) -> tuple[str, ...]:
             name = f"{name}_{position}"
         channels.append(name)
     return tuple(channels)
-
-
-def is_ct(channel: str) -> bool:
-    """Return whether a channel's name stands for Hounsfield units, such as CT, CTA, NCCT, ct_1 or "CT (venous)"."""
-    name = unicodedata.normalize("NFKC", channel).lower()
-    words = re.findall(r"[^\W\d_]+", name)
-    if name == "ct1" or any(map(_OTHER_WORD.fullmatch, words)):  # cT1 is MRI with contrast
-        return False
-    letters = "".join(words)
-    return "computedtomography" in letters or any(map(_CT_WORD.fullmatch, [letters, *words]))
 
 
 def wanted_channels(data: Data) -> tuple[str, ...]:

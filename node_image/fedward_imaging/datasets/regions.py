@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Folder, Labels
 from fedward_imaging.datasets.description import invalid
+from fedward_protocol.datasets.label_values import outermost_first, visible_values
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -104,13 +105,9 @@ def painting_order(labels: Labels, class_order: Sequence[int]) -> dict[str, int]
         if len(class_order) != len(names) or 0 in class_order:
             raise invalid(f'must give {len(names)} values above 0 in "regions_class_order", one for each label')
         return dict(zip(names, class_order, strict=True))
-    names.sort(key=lambda name: -len(labels[name]))
-    painted = {}
-    covered = {0}
-    for name in reversed(names):
-        painted[name] = min(labels[name] - covered or labels[name] - {0})
-        covered |= labels[name]
-    return {name: painted[name] for name in names}
+    ordered = {name: labels[name] - {0} for name in outermost_first({name: labels[name] for name in names})}
+    visible = visible_values(ordered)
+    return {name: visible.get(name, min(values)) for name, values in ordered.items()}
 
 
 def share_values(labels: Labels) -> bool:

@@ -6,6 +6,7 @@ from typing import Any, TypeAlias
 
 from fedward_imaging.datasets.layouts import wanted_channels
 from fedward_protocol.plan import Normalization, Plan
+from fedward_protocol.plan.scaling import implied_normalization
 
 OVERLAP = 0.5
 """Of neighbouring windows in prediction; they are blended with Gaussian weights."""
@@ -32,15 +33,8 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
 
 
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:
-    """Return how each channel is scaled.
-
-    Without `training.normalization`, CT is clipped to ±1000 HU and divided by 500, with air at 0, so that every
-    hospital gets the same values without statistics. Other channels are standardised over their non-zero voxels.
-    """
-    if plan.training.normalization:
-        return plan.training.normalization
-    ct = Normalization(method="window", lower=-1000, upper=1000, mean=-1000, std=500)
-    return tuple(ct if channel == "ct" else Normalization(method="nonzero") for channel in wanted_channels(plan.data))
+    """Return how each channel is scaled."""
+    return plan.training.normalization or implied_normalization(wanted_channels(plan.data))
 
 
 def _scale_channels(channels: tuple[Normalization, ...]) -> list[Step]:

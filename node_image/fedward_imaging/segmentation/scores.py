@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
@@ -10,13 +11,31 @@ from scipy.ndimage import binary_erosion
 from scipy.spatial import cKDTree
 
 from fedward_imaging.boxes import bounding_box
-from fedward_imaging.datasets.layouts import BRATS_REGIONS
 from fedward_protocol.plan import MOST_METRICS, needed_metrics
+from fedward_protocol.scores.brats import is_brats
 
 Mask = NDArray[np.bool_]
 
 MISSED_MM = 373.13
 """HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Region:
+    """One region of one case, as a measure receives it."""
+
+    truth: Mask
+    prediction: Mask
+    surfaces: _Surfaces
+    tolerance_mm: float
+
+
+_MEASURES: dict[str, Callable[[_Region], float]] = {
+    "dice": lambda region: dice(region.truth, region.prediction),
+    "hd95": lambda region: region.surfaces.hd95(),
+    "surface_dice": lambda region: region.surfaces.share_within(region.tolerance_mm),
+}
+"""How each metric is computed. Its direction, unit and label are in `fedward_protocol.scores.known_metrics`."""
 
 
 def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence[float]) -> dict[str, float]:
@@ -48,31 +67,28 @@ def score_regions(
         all. `dice_et_present` is left out of cases without enhancing tumour: there one false voxel turns 1 into 0,
         which decides much of `dice_et` at small sites.
     """
-    is_brats = set(names) == set(BRATS_REGIONS)
+    scores_absent_regions = is_brats(names)
     scores: dict[str, float] = {}
-    overlaps: dict[str, float] = {}
-    distances: dict[str, float] = {}
-    agreements: dict[str, float] = {}
+    values: dict[str, dict[str, float]] = {metric: {} for metric in _MEASURES}
     for name, truth, prediction in masks:
-        if is_brats or truth.any() or prediction.any():
-            overlaps[name] = dice(truth, prediction)
-            surfaces = _Surfaces(truth, prediction, spacing)
-            distances[name] = surfaces.hd95()
-            agreements[name] = surfaces.share_within(tolerance_mm or 0.0)
+        if scores_absent_regions or truth.any() or prediction.any():
+            region = _Region(truth, prediction, _Surfaces(truth, prediction, spacing), tolerance_mm or 0.0)
+            for metric, measure in _MEASURES.items():
+                values[metric][name] = measure(region)
         if name == "et" and truth.any():
-            scores["dice_et_present"] = overlaps[name]
-    if not overlaps:
+            scores["dice_et_present"] = values["dice"][name]
+    if not values["dice"]:
         return {}
-    for metric, values in (("dice", overlaps), ("hd95", distances), ("surface_dice", agreements)):
-        scores[metric] = float(np.mean(list(values.values())))
-        scores |= {f"{metric}_{name}": value for name, value in values.items()}
+    for metric, by_region in values.items():
+        scores[metric] = float(np.mean(list(by_region.values())))
+        scores |= {f"{metric}_{name}": value for name, value in by_region.items()}
     wanted = metric_names(names, most, with_surface_dice=tolerance_mm is not None)
     return {name: scores[name] for name in wanted if name in scores}
 
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
     """Return the metrics that a case can have, in a job that allows `most`."""
-    means = ("dice", "hd95", "surface_dice") if with_surface_dice else ("dice", "hd95")
+    means = [metric for metric in _MEASURES if with_surface_dice or metric != "surface_dice"]
     names = list(means)
     if "et" in regions and len(means) + 2 * len(regions) < needed_metrics(len(regions)):
         names.append("dice_et_present")

@@ -2,23 +2,22 @@
 
 from __future__ import annotations
 
-import colorsys
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
-from scipy import ndimage
 
 from fedward_imaging.datasets.dataset import Scan
+from fedward_imaging.outlines import Colour as Colour
+from fedward_imaging.outlines import as_viewed, outline
+from fedward_imaging.outlines import colour as colour
 from fedward_imaging.survey.measurements import mask_of
 
 EDGE = 320
 """Pixels along the longer edge of a slice."""
 _PLANES = {2: "axial, R to L", 1: "coronal, R to L", 0: "sagittal, A to P"}
-
-Colour = tuple[int, int, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,12 +27,6 @@ class Slice:
     picture: Image.Image
     plane: str
     labels: tuple[str, ...]
-
-
-def colour(number: int) -> Colour:
-    """Return a bright colour; steps of the golden ratio keep the hues of neighbouring numbers apart."""
-    red, green, blue = colorsys.hsv_to_rgb(number * 0.618034 % 1, 0.85, 1)
-    return round(255 * red), round(255 * green), round(255 * blue)
 
 
 def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list[Slice]:
@@ -53,11 +46,8 @@ def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list
         counts = is_labelled.sum(axis=tuple(others))
         fullest = np.flatnonzero(counts == counts.max())
         position = fullest[len(fullest) // 2]
-        values = np.moveaxis(scan.image[channel], axis, 0)[position].T
-        labels = np.moveaxis(scan.labels, axis, 0)[position].T
-        if not is_flat:
-            values = np.flip(values)
-            labels = np.flip(labels)
+        values = as_viewed(np.moveaxis(scan.image[channel], axis, 0)[position], is_2d=is_flat)
+        labels = as_viewed(np.moveaxis(scan.labels, axis, 0)[position], is_2d=is_flat)
         lengths = (spacing * scan.labels.shape)[others]
         width, height = np.maximum(1, np.rint(EDGE * lengths / lengths.max())).astype(int).tolist()
         pixels = np.array(_grey(values).resize((width, height), Image.Resampling.BILINEAR).convert("RGB"))
@@ -66,7 +56,7 @@ def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list
         shown = tuple(name for name in colours if not present.isdisjoint(scan.legend.get(name, ())))
         for name in shown:
             mask = np.isin(scaled, list(scan.legend[name]))
-            pixels[mask & ~ndimage.binary_erosion(mask)] = colours[name]
+            pixels[outline(mask)] = colours[name]
         slices.append(Slice(Image.fromarray(pixels), plane, shown))
     return slices
 

@@ -12,6 +12,7 @@ from fedward_node.trainer.program import ProgramProcess, Result, Task
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.scores.overall import is_gain, is_kept
 
 _log = logging.getLogger(__name__)
 
@@ -30,14 +31,31 @@ class _Progress:
         total, count = result.metrics.get(plan.evaluation.metric, (0.0, 0))
         if not count:
             return
+        # Stored with the sign that makes a higher score better.
         score = (-total if plan.evaluation.direction == "minimize" else total) / count
-        has_gained = self.best_score is None or score > self.best_score
-        self.without_gain = 0 if has_gained else self.without_gain + 1
-        if has_gained or score == self.best_score:
+        self.without_gain = 0 if is_gain(score, self.best_score, "maximize") else self.without_gain + 1
+        if is_kept(score, self.best_score, "maximize"):
             self.best_round = self.trained
             self.best_score = score
         if plan.rounds.patience is not None and self.without_gain >= plan.rounds.patience:
             self.last_round = self.trained + 1
+
+
+@dataclass(frozen=True, slots=True)
+class Selected:
+    """The best model of a training without a federation, and the seconds that this process has trained."""
+
+    round: int
+    model: Path
+    train_s: float
+
+
+def plan_without_federation(plan: Plan) -> Plan:
+    """Return the plan for training alone: no global model to stay close to, no noise, and no tensor set apart."""
+    training = plan.training.model_copy(update={"proximal": 0.0, "differential_privacy": None})
+    trainable = plan.model.trainable and (*plan.model.trainable, *plan.model.local)
+    model = plan.model.model_copy(update={"local": (), "trainable": trainable})
+    return plan.model_copy(update={"training": training, "model": model})
 
 
 async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, state: Path) -> CaseScores | None:
@@ -50,14 +68,12 @@ async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, stat
         state: the trainer's state folder.
     """
     folder = state / plan.digest().hex()[:16] / "alone"
-    # Alone there is no global model to stay close to, and every tensor is the site's own.
-    training = plan.training.model_copy(update={"proximal": 0.0})
-    trainable = plan.model.trainable and (*plan.model.trainable, *plan.model.local)
-    model = plan.model.model_copy(update={"local": (), "trainable": trainable})
     await federated.close(finished=True)
-    program = federated.another(plan.model_copy(update={"training": training, "model": model}), folder / "program")
+    program = federated.another(plan_without_federation(plan), folder / "program")
     try:
-        return await _train_and_test(program, plan, initial, folder)
+        best = await train_and_select(program, plan, initial, folder)
+        test = Task(best.round, best.model, None, evaluates=True, tests=True)
+        return (await program.run(test, lambda _: None)).scores
     except RefusedError as refused:
         _log.error("training alone has failed, so the test has no comparison: %s", refused)
         return None
@@ -65,7 +81,12 @@ async def train_alone(federated: ProgramProcess, plan: Plan, initial: Path, stat
         await program.close(finished=False)
 
 
-async def _train_and_test(program: ProgramProcess, plan: Plan, initial: Path, folder: Path) -> CaseScores | None:
+async def train_and_select(program: ProgramProcess, plan: Plan, initial: Path, folder: Path) -> Selected:
+    """Train the job's rounds, and select a model on the program's validation cases as the hub would.
+
+    A call with the `folder` of an interrupted one continues after its last round.
+    """
+
     def model(round_number: int) -> Path:
         return folder / f"{round_number}.safetensors" if round_number else initial
 
@@ -74,9 +95,11 @@ async def _train_and_test(program: ProgramProcess, plan: Plan, initial: Path, fo
 
     record = folder / "progress.json"
     progress = _Progress(**json.loads(record.read_text())) if record.exists() else _Progress(plan.rounds.count)
+    train_s = 0.0
     while (done := progress.trained) < progress.last_round:
         evaluates = done % plan.evaluation.every == 0
         result = await run(Task(done + 1, model(done), model(done + 1), evaluates))
+        train_s += result.train_s
         if evaluates:
             progress.take_score(result, plan)
         progress.trained += 1
@@ -85,7 +108,7 @@ async def _train_and_test(program: ProgramProcess, plan: Plan, initial: Path, fo
         _log.info("trained round %d of %d alone", progress.trained, progress.last_round)
     progress.take_score(await run(Task(done, model(done), None, evaluates=True)), plan)
     best = done if progress.best_round is None else progress.best_round
-    return (await run(Task(best, model(best), None, evaluates=True, tests=True))).scores
+    return Selected(best, model(best), train_s)
 
 
 def _keep_models(folder: Path, *kept: Path) -> None:

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import json
-import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from fedward_node.trainer.alone import plan_without_federation, train_and_select
 from fedward_node.trainer.program import ProgramProcess, Result, Task
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 
-_log = logging.getLogger(__name__)
-
 
 def compare_with_baselines(plan: Plan, model: Path, data: Mapping[str, Path], out: Path) -> None:
-    """Train for as many rounds as the federation and write the scores as JSON.
+    """Train for as many rounds as the federation, select the best model as it does, and write the scores as JSON.
 
-    The file has `sites`, each site's metrics on its held-out cases (name → metric → sum and count), and `seconds` of
-    training.
+    The file has `sites`, each site's metrics on its held-out cases (name → metric → sum and count), `seconds` of
+    training, and the `round` of the model.
 
     Args:
         plan: the job.
@@ -31,6 +30,7 @@ def compare_with_baselines(plan: Plan, model: Path, data: Mapping[str, Path], ou
     Raises:
         RefusedError: a data set cannot be used.
     """
+    plan = plan_without_federation(plan)
     # Every site takes so many steps in a round, so pooled training takes the sum.
     steps = plan.training.local_steps and plan.training.local_steps * len(data)
     pooled = plan.model_copy(update={"training": plan.training.model_copy(update={"local_steps": steps})})
@@ -39,36 +39,30 @@ def compare_with_baselines(plan: Plan, model: Path, data: Mapping[str, Path], ou
     write_file(out, json.dumps(result, indent=1))
 
 
-async def _compare(plan: Plan, model: Path, data: Mapping[str, Path], folder: Path) -> dict[str, object]:
-    tasks = []
-    for number in range(1, plan.rounds.count + 1):
-        tasks.append(Task(number, model, folder / f"{number % 2}.safetensors", evaluates=False))
-        model = tasks[-1].output or model
-    evaluation = Task(plan.rounds.count, model, None, evaluates=True)
-    if len(data) == 1:
-        *trained, evaluated = await _run_baseline(plan, list(data.values()), folder / "state", [*tasks, evaluation])
-        results = {next(iter(data)): evaluated}
-    else:
-        trained = await _run_baseline(plan, list(data.values()), folder / "state", tasks)
-        results = {
-            site: (await _run_baseline(plan, [path], folder / site, [evaluation]))[0] for site, path in data.items()
-        }
+async def _compare(plan: Plan, initial: Path, data: Mapping[str, Path], folder: Path) -> dict[str, object]:
+    results: dict[str, Result] = {}
+    async with _program(plan, list(data.values()), folder / "state") as program:
+        best = await train_and_select(program, plan, initial, folder)
+        evaluation = Task(best.round, best.model, None, evaluates=True)
+        if len(data) == 1:  # this process has the site's cases already
+            results[next(iter(data))] = await program.run(evaluation, lambda _: None)
+    for site in sorted(data.keys() - results.keys()):
+        async with _program(plan, [data[site]], folder / "sites" / site) as program:
+            results[site] = await program.run(evaluation, lambda _: None)
     sites = {
         site: {name: {"sum": total, "count": count} for name, (total, count) in result.metrics.items()}
         for site, result in results.items()
     }
-    return {"sites": sites, "seconds": sum(result.train_s for result in trained)}
+    return {"sites": sites, "seconds": best.train_s, "round": best.round}
 
 
-async def _run_baseline(plan: Plan, folders: Sequence[Path], state: Path, tasks: Sequence[Task]) -> list[Result]:
-    """Run tasks one after the other in one process of the program."""
+@asynccontextmanager
+async def _program(plan: Plan, folders: Sequence[Path], state: Path) -> AsyncIterator[ProgramProcess]:
     program = ProgramProcess(plan, "baseline", folders, state)
-    results = []
+    is_finished = False
     try:
         await program.start()
-        for task in tasks:
-            results.append(await program.run(task, lambda _: None))
-            _log.info("round %d of %d is done", task.round, plan.rounds.count)
+        yield program
+        is_finished = True
     finally:
-        await program.close(finished=len(results) == len(tasks))
-    return results
+        await program.close(finished=is_finished)

@@ -361,6 +361,7 @@ class SiteInJob(Resource):
         max_length=MOST_METRICS,
         description="Metrics of the last model that it evaluated; of more than 64, the report has the others",
     )
+    evaluated_round: int | None = Field(None, ge=0, description="Round of that model")
 
 
 class ModelInStatus(Resource):
@@ -397,6 +398,9 @@ class FederatedJobStatus(Resource):
         description="Over the validation cases of all sites, of the last evaluated model",
     )
     score: float | None = Field(None, description="Value of evaluation.metric")
+    evaluated_round: int | None = Field(
+        None, ge=0, description="Round of the model that metrics and score are of; 0 is the initial model"
+    )
     model: ModelInStatus | None = Field(None, description="Best model, or the last one if evaluation.metric is empty")
     choices: tuple[ChoiceInStatus, ...] | None = Field(
         None, max_length=MOST_CHOICES, description="What model.auto chose, and why"

@@ -27,6 +27,7 @@ from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.plan.evaluation import name_of_mean, training_sites
 from fedward_protocol.reasons import Reason, describe
+from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -105,6 +106,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "choices": seen.notes.choices or None,
         "metrics": metrics,
         "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
+        "evaluatedRound": _evaluated_round(progress, before),
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,
@@ -123,10 +125,19 @@ def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dic
     return {name: round(means[name], 6) for name in most_important(names, score, most)}
 
 
+def _evaluated_round(progress: pb.JobStatus | pb.SiteStatus | None, before: Status) -> int | None:
+    if progress is None:
+        return before.get("evaluatedRound")
+    return progress.evaluated_round if progress.HasField("evaluated_round") else None
+
+
 def _note_on_score(seen: Observed) -> str:
     """Return an addition to the message that kubectl shows beside the score."""
     metrics = seen.progress.metrics if seen.progress else seen.status.get("metrics") or {}
-    metric = evaluation_of(seen.spec).metric
+    evaluation = evaluation_of(seen.spec)
+    if warning := direction_warning(evaluation, seen.spec.data.regions):
+        return f"; warning: {warning}"
+    metric = evaluation.metric
     mean = name_of_mean(metric)
     return "; the score is a mean of the sites' AUCs, not the pooled AUC" if mean != metric and mean in metrics else ""
 
@@ -181,6 +192,7 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
         "round": progress.round if progress else before.get("round", 0),
         "samples": (progress.training_cases if progress else 0) or before.get("samples"),
         "metrics": (_shown(means, seen.spec, most_metrics) if progress else before.get("metrics")) or None,
+        "evaluatedRound": _evaluated_round(progress, before),
         "reason": reason or None,
     }
     return {key: value for key, value in site.items() if value is not None}

@@ -1,11 +1,27 @@
-"""The spelling by which channels of different data sets are matched."""
+"""The spelling by which channels of different data sets are matched, and which of them are CT."""
 
 from __future__ import annotations
 
+import re
+import unicodedata
+
 _CHANNELS = {"t1ce": "t1c", "t1gd": "t1c", "t1": "t1n", "t1w": "t1n", "t2": "t2w", "flair": "t2f"}
+_CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|hounsfield")
+# These may stand beside "CT" in the name of a channel that holds no Hounsfield units.
+_OTHER_WORD = re.compile(r"pet|suv|spect|mri?|mask|seg|dose|cbf|cbv|mtt|tmax|micro|cone")
 
 
 def channel_name(name: str) -> str:
     """Return one spelling for a channel's name: T1ce, t1gd and t1c are the same."""
     name = name.strip().lower()
     return _CHANNELS.get(name, name)
+
+
+def is_ct(channel: str) -> bool:
+    """Return whether a channel's name stands for Hounsfield units, such as CT, CTA, NCCT, ct_1 or "CT (venous)"."""
+    name = unicodedata.normalize("NFKC", channel).lower()
+    words = re.findall(r"[^\W\d_]+", name)
+    if name == "ct1" or any(map(_OTHER_WORD.fullmatch, words)):  # cT1 is MRI with contrast
+        return False
+    letters = "".join(words)
+    return "computedtomography" in letters or any(map(_CT_WORD.fullmatch, [letters, *words]))

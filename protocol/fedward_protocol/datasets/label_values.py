@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set, Sized
 
 from fedward_protocol.datasets.labels import label_name
 
@@ -29,14 +29,25 @@ def paint_regions(regions: Mapping[str, Sequence[str]], labels: Mapping[str, int
         wanted = matching_labels(names, labels)
         positions[region] = [index for index, name in enumerate(labels) if name in wanted]
 
-    def depth(region: str) -> tuple[int, int, str]:
-        return -len(positions[region]), positions[region][0], region
-
+    in_declared_order = sorted(regions, key=lambda region: (positions[region][0], region))
+    order = outermost_first({region: positions[region] for region in in_declared_order})
+    visible = visible_values({region: {declared[index] for index in positions[region]} for region in order})
     spare = (value for value in itertools.count(1) if value not in declared)
-    covered: set[int] = set()
-    values = {}
-    for region in sorted(regions, key=depth, reverse=True):
-        visible = {declared[index] for index in positions[region]} - covered
-        values[region] = min(visible) if visible else next(spare)
-        covered |= visible
+    values = {region: visible[region] if region in visible else next(spare) for region in reversed(order)}
     return dict(reversed(values.items()))
+
+
+def outermost_first(members: Mapping[str, Sized]) -> list[str]:
+    """Return the painting order: a region of more members may contain one of fewer. Equal ones keep their order."""
+    return sorted(members, key=lambda region: -len(members[region]))
+
+
+def visible_values(values: Mapping[str, Set[int]]) -> dict[str, int]:
+    """Return each region's lowest value that no later region covers; a region without one is left out."""
+    covered: set[int] = set()
+    visible = {}
+    for region in reversed(list(values)):
+        if own := values[region] - covered:
+            visible[region] = min(own)
+        covered |= values[region]
+    return visible

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Annotated, Literal
+from typing import Annotated
 
 from pydantic import (
     Field,
 )
 
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Millimetres, Name, is_unset
+from fedward_protocol.scores.known_metrics import Direction
 
 MOST_METRICS = 64
 """In one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
@@ -63,7 +64,11 @@ class Evaluation(Frozen):
         ),
     ] = ""
     direction: Annotated[
-        Literal["maximize", "minimize"], Field(description="Whether a higher or a lower metric is better")
+        Direction,
+        Field(
+            description="Whether a higher or a lower metric is better; if left out, a well-known error such as hd95 or "
+            "a loss is minimized"
+        ),
     ] = "maximize"
     max_metrics: (
         Annotated[

@@ -1,38 +1,131 @@
-"""Recognise well-known metrics by their names."""
+"""The table of well-known metrics. Selection, intervals, terminal and report take a metric's properties from it."""
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+from typing import Literal
 
-_QUALITIES = ("dice", "auc", "auroc", "rocauc", "iou", "sensitivity", "specificity", "accuracy", "acc", "f1")
-_ERRORS = ("hd95", "hausdorff", "mae", "mse", "rmse", "error", "loss")
+from fedward_protocol.scores import brats
+
+Direction = Literal["maximize", "minimize"]
+
+_SHARE = (0.0, 1.0)
+_NOT_NEGATIVE = (0.0, math.inf)
+
+
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """What is known about a metric.
+
+    Attributes:
+        name: as sites report it.
+        label: as the literature writes it.
+        direction: whether a higher or a lower value is better.
+        limits: the lowest and the highest possible value; None if programs use several scales, such as per cent.
+        unit: empty for a pure number.
+        digits: decimal places in tables.
+        synonyms: other words for it in the names that programs choose.
+    """
+
+    name: str
+    label: str
+    direction: Direction
+    limits: tuple[float, float] | None = None
+    unit: str = ""
+    digits: int = 3
+    synonyms: tuple[str, ...] = ()
+
+
+METRICS = (
+    Metric("dice", "Dice", "maximize", _SHARE),
+    Metric("surface_dice", "surface Dice", "maximize", _SHARE),
+    Metric("auc", "AUC", "maximize", synonyms=("auroc", "rocauc")),
+    Metric("iou", "IoU", "maximize"),
+    Metric("sensitivity", "sensitivity", "maximize"),
+    Metric("specificity", "specificity", "maximize"),
+    Metric("accuracy", "accuracy", "maximize", _SHARE, synonyms=("acc",)),
+    Metric("f1", "F1", "maximize"),
+    Metric("hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2, synonyms=("hausdorff",)),
+    Metric("mae", "MAE", "minimize"),
+    Metric("mse", "MSE", "minimize"),
+    Metric("rmse", "RMSE", "minimize"),
+    Metric("error", "error", "minimize"),
+    Metric("loss", "loss", "minimize"),
+)
+"""The most relevant first. Of several in one name the last counts: dice_loss is a loss."""
+
+_BY_NAME = {metric.name: metric for metric in METRICS}
 _BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})
+_INVERSIONS = frozenset({"neg", "negative", "negated", "minus", "inv", "inverse", "reduction", "improvement"})
+"""Words that may turn an error into a score to maximize, as in scikit-learn's neg_mean_squared_error."""
+
+
+def known_metric(name: str) -> Metric | None:
+    """Return the metric with exactly this name. Of a name such as val_hd95, unit and limits are not certain."""
+    return _BY_NAME.get(name)
+
+
+def split_name(name: str, regions: Collection[str]) -> tuple[str, str]:
+    """Split `dice_liver` into metric and region; other names have no region."""
+    for metric in METRICS:
+        region = name.removeprefix(f"{metric.name}_")
+        if region != name and (region in regions or region in brats.LABELS):
+            return metric.name, region
+    return name, ""
+
+
+def direction_of(name: str, regions: Collection[str] = ()) -> Direction | None:
+    """Return whether a higher or a lower value is better, if a word of the name shows it.
+
+    The words of a region do not count: `dice_bone_loss` is a Dice if the job has the region `bone_loss`.
+    """
+    name, _ = split_name(name, regions)
+    metric = _recognised(name)
+    if metric is None or (metric.direction == "minimize" and _INVERSIONS.intersection(_words(name))):
+        return None
+    return metric.direction
+
+
+def is_quality(name: str) -> bool:
+    """Return whether a name is that of a well-known metric of which more is better."""
+    return direction_of(name) == "maximize"
+
+
+def is_error(name: str) -> bool:
+    """Return whether a name is that of a well-known metric of which less is better."""
+    return direction_of(name) == "minimize"
+
+
+def digits_of(name: str) -> int:
+    """Return the decimal places with which a metric is shown."""
+    metric = known_metric(name)
+    return metric.digits if metric else 3
 
 
 def by_relevance(names: Iterable[str], chosen: str = "") -> list[str]:
-    """Order metrics: the chosen one, measures of quality, errors, unknown ones, and last counters such as `epoch`."""
-    known = _QUALITIES + _ERRORS
+    """Order metrics: the chosen one, well-known ones, unknown ones, and last counters such as `epoch`."""
 
     def rank(name: str) -> tuple[bool, int, int, str]:
         words = _words(name)
-        unknown = len(known) + bool(words & _BOOKKEEPING)
-        # The last one counts: dice_loss is a loss.
-        position = max((known.index(word) for word in words if word in known), default=unknown)
+        metric = _recognised(name)
+        position = METRICS.index(metric) if metric else len(METRICS) + bool(_BOOKKEEPING.intersection(words))
         return name != chosen, position, len(words), name
 
     return sorted(set(names), key=rank)
 
 
-def is_quality(name: str) -> bool:
-    """Return whether a name is that of a well-known metric of which more is better."""
-    return not _words(name).isdisjoint(_QUALITIES) and not is_error(name)
+def _recognised(name: str) -> Metric | None:
+    """Return the metric with this name, or else the last one that the name mentions."""
+    if name in _BY_NAME:
+        return _BY_NAME[name]
+    spelled = f"_{'_'.join(_words(name))}_"
+    mentioned = [each for each in METRICS if any(f"_{word}_" in spelled for word in (each.name, *each.synonyms))]
+    return mentioned[-1] if mentioned else None
 
 
-def is_error(name: str) -> bool:
-    """Return whether a name is that of a well-known metric of which less is better."""
-    return not _words(name).isdisjoint(_ERRORS)
-
-
-def _words(name: str) -> set[str]:
-    return set(re.split(r"[^a-z0-9]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z]|AU)", "_", name).lower()))
+def _words(name: str) -> list[str]:
+    """Split a name at punctuation and at the humps of camelCase."""
+    return re.split(r"[^a-z0-9]+", re.sub(r"(?<=[a-z]{2})(?=[A-Z][a-z]|[A-Z]{2})", "_", name).lower())

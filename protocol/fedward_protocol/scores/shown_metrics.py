@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from fedward_protocol.scores.known_metrics import known_metric
+
 IN_A_STATUS = 4096
 """Of all sites together. With the longest names, they take less than half of what etcd allows for an object."""
 IN_A_SCRAPE = 16_384
@@ -13,4 +15,9 @@ IN_A_SCRAPE = 16_384
 def most_important(names: Iterable[str], score: str, most: int) -> list[str]:
     """Return at most `most` names: the job's `score` or else dice first, and overall metrics before a region's."""
     first = score or "dice"
-    return sorted(names, key=lambda name: (name != first, "_" in name.removeprefix("surface_"), name))[:most]
+
+    def rank(name: str) -> tuple[bool, bool, str]:
+        is_of_a_region = "_" in name and known_metric(name) is None
+        return name != first, is_of_a_region, name
+
+    return sorted(names, key=rank)[:most]

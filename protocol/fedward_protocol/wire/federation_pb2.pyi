@@ -1537,6 +1537,7 @@ class JobStatus(_message.Message):
     ROUND_OPENED_AT_FIELD_NUMBER: _builtins.int
     ENDED_EARLY_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
+    EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Waiting, Training, Aggregating, Evaluating, Completed, Failed"""
     round: _builtins.int
@@ -1551,6 +1552,8 @@ class JobStatus(_message.Message):
     round_opened_at: _builtins.float
     ended_early: _builtins.str
     """why training ended before its last round; empty where it did not"""
+    evaluated_round: _builtins.int
+    """the round of that model; 0 is the initial one"""
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
@@ -1581,12 +1584,15 @@ class JobStatus(_message.Message):
         round_opened_at: _builtins.float = ...,
         ended_early: _builtins.str = ...,
         metrics: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        evaluated_round: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["best", b"best", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "best", b"best", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrived", b"arrived", "attempt", b"attempt", "best", b"best", "ended_early", b"ended_early", "failure", b"failure", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
+    _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__evaluated_round) -> _WhichOneofReturnType__evaluated_round | None: ...
 
 Global___JobStatus: _TypeAlias = JobStatus  # noqa: Y015
 
@@ -1628,6 +1634,7 @@ class SiteStatus(_message.Message):
     BYTES_UP_FIELD_NUMBER: _builtins.int
     BYTES_DOWN_FIELD_NUMBER: _builtins.int
     REFUSALS_FIELD_NUMBER: _builtins.int
+    EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -1642,6 +1649,8 @@ class SiteStatus(_message.Message):
     bytes_up: _builtins.int
     bytes_down: _builtins.int
     refusals: _builtins.int
+    evaluated_round: _builtins.int
+    """the round of the model that metrics describe"""
     @_builtins.property
     def progress(self) -> Global___Progress: ...
     @_builtins.property
@@ -1664,12 +1673,15 @@ class SiteStatus(_message.Message):
         bytes_up: _builtins.int = ...,
         bytes_down: _builtins.int = ...,
         refusals: _builtins.int = ...,
+        evaluated_round: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
+    _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__evaluated_round) -> _WhichOneofReturnType__evaluated_round | None: ...
 
 Global___SiteStatus: _TypeAlias = SiteStatus  # noqa: Y015
 

@@ -108,6 +108,27 @@ def test_a_line_is_written_for_each_round_and_each_problem():
     ]
 
 
+@pytest.mark.parametrize(
+    ("rounds", "evaluated", "shown"), [(30, 5, ["0.680 after round 5"]), (30, 0, []), (0, 0, ["0.680"])]
+)
+def test_a_score_is_shown_with_its_round_and_that_of_the_untrained_model_is_no_progress(
+    documents: JobFile, rounds, evaluated, shown
+):
+    scored = {"metrics": {"dice": 0.68}, "evaluatedRound": evaluated}
+    in_cluster = of_job(job(sites=[site("north", "Training") | scored], **scored))
+    north = pb.SiteStatus(name="north", metrics={"dice": pb.MeanMetric(sum=1.36, count=2)}, evaluated_round=evaluated)
+    local = of_status(documents.plan(), pb.JobStatus(metrics={"dice": 0.68}, evaluated_round=evaluated, sites=[north]))
+
+    for progress in (in_cluster, local):
+        lines, screen = [], io.StringIO()
+        for view in (Lines(lines.append), LiveTable(Console(file=screen, width=200, color_system=None))):
+            view.show(replace(progress, rounds=rounds))
+            view.close()
+        score = r"0\.680(?: after round \d+)?"
+        assert re.findall(score, lines[0]) == shown
+        assert re.findall(score, screen.getvalue()) == 2 * shown, "of the job, and of the site"
+
+
 def test_a_line_names_the_sites_that_a_local_run_waits_for(documents: JobFile):
     lines = []
     view = Lines(lines.append)

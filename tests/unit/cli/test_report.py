@@ -11,7 +11,17 @@ from tests.unit.cli import runs
 
 from fedward_cli.report import write_report
 from fedward_cli.report.data import columns, compare, curves, mean_curve
-from fedward_cli.results import BASELINES, Mean, Network, Problem, Release, SiteResult, write_record
+from fedward_cli.results import (
+    BASELINES,
+    BaselineRun,
+    Baselines,
+    Mean,
+    Network,
+    Problem,
+    Release,
+    SiteResult,
+    write_record,
+)
 from fedward_cli.terminal.summary import achievements
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"
@@ -164,6 +174,14 @@ def test_arms_are_compared_on_the_hospitals_that_have_all_of_them():
     mean = compare(runs.result(), missing, "dice")[0]
     assert mean.federated == pytest.approx(sum(runs.skill(index, 6, 4) for index in (1, 2, 3)) / 3)
     assert (mean.local, mean.central) == (pytest.approx(0.5), pytest.approx(0.75))
+
+
+@pytest.mark.parametrize(("selected", "expected"), [(3, "all three figures are optimistic"), (None, "favours it")])
+def test_the_report_says_how_the_baselines_were_selected(tmp_path, selected, expected):
+    run = BaselineRun(sites={"north": runs.metrics(0.5)}, round=selected)
+    out = runs.write(tmp_path, runs.result())
+    write_record(out / BASELINES, Baselines(local={"north": run}, central=run))
+    assert expected in Page(out).text
 
 
 def test_the_worst_hospital_depends_on_the_direction_of_the_metric():

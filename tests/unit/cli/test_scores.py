@@ -23,6 +23,7 @@ from fedward_cli.runs.outcome import Ending, write_ended_job
 from fedward_cli.runs.progress import of_status
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_cli.tracking.points import delivered_points, points_of
+from fedward_imaging.segmentation.scores import score
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import histograms, protect
 from fedward_protocol.scores.estimates.means import summarise
@@ -208,6 +209,42 @@ def test_the_test_of_another_model_is_not_shown(tmp_path):
 def test_a_site_without_sums_stays_in_the_mean(tmp_path):
     overall = ended(tmp_path, {"new": per_case(dice=[0.7, 0.8, 0.9]), "old": plain(dice=0.4)}).scores[0]
     assert (overall.statistic, overall.value, overall.low) == ("mean of sites", pytest.approx(0.6), None)
+
+
+def test_the_score_that_selected_the_model_is_named_where_the_table_differs(tmp_path):
+    moments = summarise([0.9, 0.9, 0.9, 0.3], "aaab")
+    north = {"metrics": {"dice": pb.MeanMetric(sum=3, count=4)}, "summaries": Summaries({"dice": moments}).message()}
+    result = ended(tmp_path, {"north": north, "south": per_case(dice=[0.3])}, evaluation={"metric": "dice"})
+
+    assert result.score == pytest.approx(3.3 / 5)
+    assert result.metrics == {"dice": pytest.approx((0.75 + 0.3) / 2)}
+    summary, page, _ = texts(tmp_path)
+    for text in (summary, page):
+        assert "count each case once, which gives Dice 0.660; the 0.500 here counts each patient once" in text
+    assert "overall 0.66" in page
+
+    ended(tmp_path, {"north": per_case(dice=[0.7, 0.8, 0.9])}, evaluation={"metric": "dice"})
+    assert "which gives" not in texts(tmp_path)[0]
+
+
+@pytest.mark.parametrize(("direction", "warns"), [("maximize", True), ("minimize", False)])
+def test_a_direction_that_contradicts_the_metric_has_a_warning(tmp_path, direction, warns):
+    ended(tmp_path, {"north": per_case(hd95=[1, 2, 3])}, evaluation={"metric": "hd95", "direction": direction})
+    for text in texts(tmp_path):
+        assert ("selects the worst model; set evaluation.direction to minimize" in text) == warns
+
+
+@pytest.mark.parametrize("regions", [None, ("wt", "tc", "et"), ("wt", "tc"), ("wt", "tc", "et", "cavity")])
+def test_the_report_states_the_convention_by_which_absent_regions_were_scored(tmp_path, regions):
+    data = {"dataset": "scans", "regions": regions and {region: [region] for region in regions}}
+    result = ended(tmp_path, {"north": per_case(dice=[0.7, 0.8])}, model={"network": {}}, data=data)
+    nothing = np.zeros((len(result.regions), 4, 4, 4), bool)
+    absent_regions_count = bool(score(result.regions, nothing, nothing, (1, 1, 1)))
+
+    assert result.segmentation.is_brats == absent_regions_count == (regions is None or len(regions) == 3)
+    assert ("By the BraTS convention" in Page(tmp_path).text) == absent_regions_count
+    of_version_0_2 = runs.write(tmp_path / "old", runs.result(segmentation={"regions": result.regions}))
+    assert ("By the BraTS convention" in Page(of_version_0_2).text) == absent_regions_count
 
 
 def test_text_stays_text_in_a_spreadsheet(tmp_path):

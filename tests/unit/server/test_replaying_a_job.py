@@ -380,6 +380,7 @@ def test_the_best_model_and_the_end_of_training_follow_the_scores(direction, pat
                 run.record(events.SiteEvaluated(at=run.now, site=name, round=rounds, metrics=metrics, seconds=1))
         run.settle()
     assert (run.state.phase, run.state.latest, run.state.best) == (Phase.COMPLETED, model(rounds), model(best))
+    assert run.state.evaluated_round == (None if None in scores else rounds)
     early = f"training ended after round {rounds} of 4: dice did not improve in the last "
     assert run.state.ended_early.startswith(early) == (rounds < 4)
 

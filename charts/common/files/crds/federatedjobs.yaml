@@ -814,7 +814,8 @@ spec:
                     maxLength: 64
                   direction:
                     type: string
-                    description: 'Whether a higher or a lower metric is better. Default: "maximize"'
+                    description: 'Whether a higher or a lower metric is better; if left out, a well-known error such as hd95
+                      or a loss is minimized. Default: "maximize"'
                     enum:
                     - maximize
                     - minimize
@@ -1073,6 +1074,10 @@ spec:
               score:
                 type: number
                 description: Value of evaluation.metric
+              evaluatedRound:
+                type: integer
+                description: Round of the model that metrics and score are of; 0 is the initial model
+                minimum: 0
               model:
                 type: object
                 description: Best model, or the last one if evaluation.metric is empty
@@ -1159,6 +1164,10 @@ spec:
                       maxProperties: 64
                       additionalProperties:
                         type: number
+                    evaluatedRound:
+                      type: integer
+                      description: Round of that model
+                      minimum: 0
               conditions:
                 type: array
                 description: Conditions

@@ -75,6 +75,22 @@ def test_the_score_uses_the_jobs_metric():
     assert "score" not in SimulatedJob().started().after(10, **RUNNING | metric).status
 
 
+@pytest.mark.parametrize("evaluated", [None, 0, 2])
+def test_the_score_has_the_round_of_its_model_also_after_the_end(evaluated):
+    observed = progress("Training", 3, metrics={"dice": 0.8})
+    observed.MergeFrom(pb.JobStatus(evaluated_round=evaluated))
+    job = SimulatedJob().started().after(10, **RUNNING | {"progress": observed})
+    ended = job.after(10, **RUNNING | {"progress": None, "aggregator": aggregator(complete=True)})
+    assert job.status.get("evaluatedRound") == ended.status.get("evaluatedRound") == evaluated
+
+
+@pytest.mark.parametrize(("direction", "warns"), [("maximize", True), ("minimize", False)])
+def test_a_direction_that_contradicts_the_metric_has_a_warning(direction, warns):
+    metric = {"spec": spec(evaluation={"metric": "hd95", "direction": direction})}
+    status = SimulatedJob().started().after(10, **RUNNING | metric).status
+    assert ("set evaluation.direction to minimize" in str(status["conditions"])) == warns
+
+
 def test_a_score_that_is_a_mean_of_aucs_is_explained():
     metric = {"spec": spec(evaluation={"metric": "auc"})}
     for marker in ({}, {"auc_mean_of_sites": 0.7}):

@@ -45,6 +45,9 @@ def test_the_federations_mean_is_weighted_by_cases_and_needs_a_closed_round():
     assert job.sample("metric", metric="dice") == pytest.approx(30 / 40)
     status = job_status(job.state, job.connections, job.now)
     assert (status.metrics, status.sites[0].metrics["dice"].sum) == ({"dice": pytest.approx(30 / 40)}, 3.0)
+    for scored in (status, status.sites[0]):
+        assert scored.HasField("evaluated_round")
+        assert scored.evaluated_round == status.latest.round - 1
 
 
 def test_the_best_score_uses_the_jobs_metric_and_never_gets_worse():

@@ -1,0 +1,26 @@
+"""How the channels of a job without `training.normalization` are scaled."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedward_protocol.datasets.channels import channel_name, is_ct
+from fedward_protocol.plan.training import Normalization
+
+_CT = Normalization(method="window", lower=-1000, upper=1000, mean=-1000, std=500)
+"""A fixed window with air at 0, so that every hospital gets the same values without statistics."""
+_OTHER = Normalization(method="nonzero")
+
+
+def default_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...]:
+    """Return the scaling of a new job: a window for CT, and standardised non-zero voxels for other channels."""
+    return tuple(_CT if is_ct(channel) else _OTHER for channel in modalities)
+
+
+def implied_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...]:
+    """Return the scaling of a plan that states none: only a channel with the very name CT has the window.
+
+    Stored models and sites of earlier releases depend on this rule, so it must never change. A new plan states its
+    scaling wherever the default differs from it.
+    """
+    return tuple(_CT if channel_name(channel) == "ct" else _OTHER for channel in modalities)

@@ -1,0 +1,17 @@
+"""When scores follow the convention of the BraTS challenge."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+NAMES = {"wt": "whole tumour", "tc": "tumour core", "et": "enhancing tumour"}
+LABELS = NAMES | {"et_present": "enhancing tumour, where present"}
+"""What follows a metric in the name of a score, such as dice_wt."""
+
+
+def is_brats(regions: Iterable[str]) -> bool:
+    """Return whether a job's regions are those of BraTS, whether it lists them or leaves them out.
+
+    A region that is neither in the truth nor in the prediction then has a Dice of 1. In other jobs it has no score.
+    """
+    return set(regions) == set(NAMES)

@@ -1,0 +1,48 @@
+"""The models that `--baselines` compares a federation with."""
+
+import json
+
+import pytest
+from tests.unit.node.trainer.brats_folders import a_plan
+
+from fedward_node.trainer.baseline import compare_with_baselines
+from fedward_node.trainer.program import create_first_model
+
+pytestmark = pytest.mark.process
+
+COUNTING_PROGRAM = """
+import numpy as np
+import fedward
+
+job = fedward.job()
+model = {"rounds": np.zeros(1, "f4")}
+for task in fedward.connect(model, training_cases=1, validation_cases=1):
+    task.load(model)
+    assert not job.plan["training"]["proximal"] and "differentialPrivacy" not in job.plan["training"]
+    best = np.mean([int(folder.name) for folder in job.folders])
+    error = abs(float(model["rounds"][0]) - best)
+    model["rounds"] += task.trains
+    task.submit(model, 1, {"error": error})
+"""
+"""Its model counts the rounds, and is best after as many as the names of its data folders give on average."""
+
+
+@pytest.mark.parametrize(
+    ("folders", "selected", "errors"),
+    [({"north": "1"}, 1, {"north": 0}), ({"north": "1", "south": "5"}, 3, {"north": 2, "south": 2})],
+)
+def test_a_baseline_is_selected_like_the_federations_model_and_has_no_noise(tmp_path, folders, selected, errors):
+    plan = a_plan(
+        model={"script": {"files": {"train.py": COUNTING_PROGRAM}}},
+        training={"proximal": 0.1, "differentialPrivacy": {"noiseMultiplier": 1}},
+        rounds={"count": 4, "quorum": 1, "deadlineS": 60, "graceS": 0},
+        evaluation={"metric": "error", "direction": "minimize"},
+    )
+    create_first_model(plan, tmp_path / "initial.safetensors")
+    data = {site: tmp_path / name for site, name in folders.items()}
+
+    compare_with_baselines(plan, tmp_path / "initial.safetensors", data, tmp_path / "out.json")
+
+    found = json.loads((tmp_path / "out.json").read_text())
+    assert found["round"] == selected
+    assert {site: metrics["error"]["sum"] for site, metrics in found["sites"].items()} == errors
