@@ -34,8 +34,11 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     found = SiteData()
     for site, folder in job.data_folders().items():
         say(f"checking the data of {site}")
+        # As on a cluster: the statistics shape the plan, which goes to the hub and to every site.
+        min_cases = max(job.policies[site].spec.privacy.min_cases, 1)
         try:
-            surveyed = survey(folder, spec.data, seed=spec.seed, threads=min(cores(), _MAX_THREADS))
+            threads = min(cores(), _MAX_THREADS)
+            surveyed = survey(folder, spec.data, seed=spec.seed, threads=threads, min_cases=min_cases)
         except RefusedError as error:
             message = error.detail or describe(error.reason)
             found.findings.append(Finding(DataWarning(code=error.reason, sites=(site,), message=message)))

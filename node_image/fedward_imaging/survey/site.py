@@ -12,7 +12,7 @@ import numpy as np
 from pydantic import ValidationError
 
 from fedward_imaging.datasets.brats import RELEASES
-from fedward_imaging.datasets.cases import TEST
+from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
@@ -117,6 +117,7 @@ def survey(
     except ValidationError as error:
         statistics = None
         notices.append(_beyond_limits(error, len(cases)))
+    notices += _withheld_names(folder, statistics)
     problems = problems_of(checked, folder.unopened)
     distinct = [each for each in checked if each.copy_of is None]
     inspection = Inspection(
@@ -146,6 +147,18 @@ def _targets(folder: Folder, data: Data) -> list[str]:
     regions = data.regions or (BRATS_REGIONS if folder.labels in RELEASES.values() else {})
     wanted = {label_name(name) for names in regions.values() for name in names}
     return [name for name in folder.label_values if not wanted or label_name(name) in wanted]
+
+
+def _withheld_names(folder: Folder, statistics: Statistics | None) -> tuple[Notice, ...]:
+    if statistics is None:
+        return ()
+    withheld = folder.named_by.keys() & folder.label_values.keys() - {label.name for label in statistics.labels}
+    return notice_about(
+        sorted({case for name in withheld for case in folder.named_by[name]}),
+        NoticeCode.LABEL_NAME_WITHHELD,
+        "masks or segments of few patients are left out of the statistics, because their name may be a patient's",
+        'Rename or remove them. If they are a rare label, declare it under "labels" in dataset.json.',
+    )
 
 
 def _beyond_limits(error: ValidationError, cases: int) -> Notice:

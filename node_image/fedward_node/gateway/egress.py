@@ -6,10 +6,12 @@ hospital's policy: means and counts of fewer cases are left out.
 
 from __future__ import annotations
 
+import importlib.metadata
 import math
 import re
 from collections.abc import Collection, Mapping
 
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import Export
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError, describe
@@ -17,6 +19,7 @@ from fedward_protocol.rpc import SUPPORTED, negotiate
 from fedward_protocol.wire import federation_pb2 as pb
 
 _SOFTWARE = re.compile(r"[A-Za-z0-9 .+_-]{1,64}")
+_OWN_SOFTWARE = f"fedward {importlib.metadata.version('fedward')}"
 _STAGES = frozenset({"fetch", "evaluate", "train", "submit", "wait"})
 _DIGEST_NBYTES = 32
 _MOST_CASES = 2**53
@@ -32,7 +35,7 @@ _MOST_THROUGHPUT = {
 
 
 def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
-    """Rebuild a hello without its plan, with the versions that the gateway supports too."""
+    """Rebuild a hello without its plan, with the gateway's own release and the versions that both support."""
     negotiate(SUPPORTED, message.versions)
     if not _SOFTWARE.fullmatch(message.software):
         raise RefusedError(Reason.MALFORMED, "the software's name is too long or has unusual characters")
@@ -43,7 +46,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
             lowest=max(SUPPORTED.lowest, message.versions.lowest),
             highest=min(SUPPORTED.highest, message.versions.highest),
         ),
-        software=message.software,
+        software=_OWN_SOFTWARE,
         packs=message.packs,
         training_cases=_count(message.training_cases, min_cases),
         validation_cases=_count(message.validation_cases, min_cases),
@@ -117,7 +120,7 @@ def header(message: pb.UpdateHeader, min_cases: int, most_metrics: int = MOST_ME
         samples=message.samples,
         report=pb.UpdateReport(
             metrics=_metrics(report.metrics, min_cases, most_metrics),
-            train_loss=report.train_loss,
+            train_loss=report.train_loss if math.isfinite(report.train_loss) else math.nan,  # a NaN has 51 free bits
             fetch_seconds=_seconds(report.fetch_seconds),
             evaluate_seconds=_seconds(report.evaluate_seconds),
             train_seconds=_seconds(report.train_seconds),
@@ -138,7 +141,7 @@ def _job(job: pb.JobRef) -> pb.JobRef:
 
 
 def _count(cases: int, min_cases: int) -> int:
-    return cases if cases >= min_cases else 0
+    return 0 if is_small_group(cases, min_cases) else cases
 
 
 def _metrics(metrics: Mapping[str, pb.MeanMetric], min_cases: int, most: int) -> dict[str, pb.MeanMetric]:
@@ -147,8 +150,9 @@ def _metrics(metrics: Mapping[str, pb.MeanMetric], min_cases: int, most: int) ->
     for name, mean in metrics.items():
         if not is_metric_name(name) or not math.isfinite(mean.sum):
             raise RefusedError(Reason.BAD_METRICS, "a metric with an invalid name, or a value that is not finite")
-    means = metrics.items()
-    return {name: pb.MeanMetric(sum=mean.sum, count=mean.count) for name, mean in means if mean.count >= min_cases}
+    # A sum without a count is of at least one case.
+    kept = {name: mean for name, mean in metrics.items() if not is_small_group(max(mean.count, 1), min_cases)}
+    return {name: pb.MeanMetric(sum=mean.sum, count=mean.count) for name, mean in kept.items()}
 
 
 def _seconds(duration: float) -> float:

@@ -8,8 +8,10 @@ from pathlib import Path
 
 from pydantic import JsonValue
 
+from fedward_node.gateway.disclosure import Allowance
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
-from fedward_protocol.job_token import EvaluationLimits, JobToken
+from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
@@ -23,7 +25,7 @@ Report = pb.Evaluation | pb.UpdateReport
 _WITHHELD = Histogram()
 
 
-def release(received: Report, leaving: Report, token: JobToken, plan: Plan) -> None:
+def release(received: Report, leaving: Report, token: JobToken, plan: Plan, patients: int = 0) -> None:
     """Add the summaries that the policy allows to `leaving`, and remove the means that would undo their protection.
 
     Args:
@@ -31,31 +33,35 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan) -> N
         leaving: the same as `egress` has rebuilt it.
         token: has the hospital's limits.
         plan: the job.
+        patients: on whom the model was evaluated, according to the job's cohort; 0 if that is not known.
 
     Raises:
         RefusedError: BAD_METRICS.
     """
-    limits = token.evaluation or EvaluationLimits()
+    allowance = Allowance.of_token(token, plan)
+    min_cases = token.min_cases
     given = Summaries.read(received.summaries)
     given.check(received.metrics)
     is_test = isinstance(leaving, pb.Evaluation) and leaving.test
+    if is_small_group(patients, min_cases):
+        _replace_scores(leaving, {}, Summaries())
+        return
 
-    histograms = _protected(given.histograms, token.min_cases)
+    histograms = _protected(given.histograms, min_cases)
     withheld = _means_of_withheld_classes(given.histograms, histograms)
-    if is_test:
-        withheld |= {name for name, each in given.moments.items() if each.patients < token.min_cases}
+    withheld |= _means_of_few_patients(leaving.metrics, given.moments, min_cases)
     names = [name for name in leaving.metrics if name not in withheld]
-    if limits.max_metrics is not None:
-        names = list(most_important(names, plan.evaluation.metric, limits.max_metrics))
+    names = most_important(names, plan.evaluation.metric, allowance.most_metrics)
 
-    has_histograms = limits.max_classes is None or len(histograms) <= limits.max_classes
-    has_gains = is_test and plan.evaluation.train_alone and limits.train_alone
+    rounded = _counts_with_small_complement(leaving.metrics, given.moments, min_cases)
+    exact = [name for name in names if name not in rounded]
     summaries = Summaries(
-        moments=_of_enough_patients(given.moments, names, token.min_cases) if limits.intervals else {},
-        histograms=histograms if has_histograms else {},
-        gains=_of_enough_patients(given.gains, names, token.min_cases) if has_gains else {},
+        moments=_of_enough_patients(given.moments, exact, min_cases) if allowance.has_moments else {},
+        histograms=histograms if len(histograms) <= allowance.most_classes else {},
+        gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
     )
-    means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), token.min_cases) for name in names}
+    means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
+    means |= {name: _with_count(leaving.metrics[name], rounded[name]) for name in names if name in rounded}
     _replace_scores(leaving, means, summaries)
 
 
@@ -65,9 +71,35 @@ def _means_of_withheld_classes(given: Mapping[str, Histogram], released: Mapping
     return {AUC} if withheld else set()
 
 
+def _means_of_few_patients(names: Collection[str], moments: Mapping[str, Moments], min_cases: int) -> set[str]:
+    """Return the means over few patients. One without sums of its own is over no more patients than the others."""
+    everyone = max((each.patients for each in moments.values()), default=0)
+    patients = {name: moments[name].patients if name in moments else everyone for name in names}
+    return {name for name in names if is_small_group(patients[name], min_cases)}
+
+
+def _counts_with_small_complement(
+    means: Mapping[str, pb.MeanMetric], moments: Mapping[str, Moments], min_cases: int
+) -> dict[str, int]:
+    """Return the means that leave out only a few patients, each with the number of all cases.
+
+    A tumour's Dice over 9 of 10 patients may leave, but its count would reveal that one patient has no tumour.
+    """
+    counts = [each.cases for each in moments.values()] or [mean.count for mean in means.values()]
+    all_cases = max(counts, default=0)
+    all_patients = max((each.patients for each in moments.values()), default=0)
+    found = {}
+    for name, mean in means.items():
+        absent_patients = all_patients - moments[name].patients if name in moments else 0
+        absent_cases = all_cases - mean.count
+        if mean.count and is_small_group(absent_patients, min_cases, others=absent_cases):
+            found[name] = all_cases
+    return found
+
+
 def _of_enough_patients(sums: Mapping[str, Moments], names: Collection[str], min_cases: int) -> dict[str, Moments]:
-    fewest = max(min_cases, 1)
-    return {name: each for name, each in sums.items() if name in names and each.patients >= fewest}
+    wanted = {name: each for name, each in sums.items() if name in names and each.patients}
+    return {name: each for name, each in wanted.items() if not is_small_group(each.patients, min_cases)}
 
 
 def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.MeanMetric:
@@ -76,6 +108,10 @@ def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.Me
         # The sum over cases minus that over patients would describe the few patients with several cases.
         return pb.MeanMetric(sum=moments.mean * mean.count, count=mean.count)
     return pb.MeanMetric(sum=mean.sum, count=mean.count)
+
+
+def _with_count(mean: pb.MeanMetric, count: int) -> pb.MeanMetric:
+    return pb.MeanMetric(sum=mean.sum / mean.count * count, count=count)
 
 
 def _replace_scores(leaving: Report, means: Mapping[str, pb.MeanMetric], summaries: Summaries) -> None:
@@ -93,7 +129,7 @@ def _protected(given: Mapping[str, Histogram], min_cases: int) -> dict[str, Hist
     are_exclusive = all(each.positive.cases + each.negative.cases == positives for each in given.values())
     hidden = sum(each.positive.patients for name, each in given.items() if released[name] == _WITHHELD)
     others = [name for name, each in released.items() if each.positive.cells]
-    if are_exclusive and others and 0 < hidden < min_cases:
+    if are_exclusive and others and is_small_group(hidden, min_cases):
         # The total minus the other classes would be the size of the small one.
         released[min(others, key=lambda name: given[name].positive.patients)] = _WITHHELD
     return released
@@ -131,9 +167,10 @@ class Splits:
 
     def allow(self, evaluation: pb.Evaluation, token: JobToken, plan: Plan) -> bool:
         """Return whether an evaluation may leave; a test only of the first model that was tested."""
+        allowance = Allowance.of_token(token, plan)
         if not evaluation.test:
-            return not plan.is_external(token.site)
-        if token.site not in plan.test_sites:
+            return allowance.has_updates
+        if not allowance.has_test:
             return False
         record = self._folder / token.plan_digest
         if not record.exists():

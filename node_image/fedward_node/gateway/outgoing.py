@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import time
 from dataclasses import dataclass
 
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
@@ -23,6 +25,23 @@ class _Request:
     is_test: bool
 
 
+class _ProgressLimit:
+    """A token bucket. Progress is not audited, so only little of it may leave."""
+
+    def __init__(self) -> None:
+        self._left = float(PROGRESS_BURST)
+        self._counted_at = time.monotonic()
+
+    def take(self) -> bool:
+        now = time.monotonic()
+        self._left = min(PROGRESS_BURST, self._left + (now - self._counted_at) * PROGRESS_PER_SECOND)
+        self._counted_at = now
+        if self._left < 1:
+            return False
+        self._left -= 1
+        return True
+
+
 class Outgoing:
     """Turns a trainer's messages into those that the hub receives. Each method raises RefusedError as `egress` does."""
 
@@ -34,21 +53,30 @@ class Outgoing:
         self._splits = splits
         self._audit = audit
         self._metrics = metrics
+        self._allowance = Allowance.of_token(token, plan)
         self._request: _Request | None = None
+        self._round = 0  # on which the hub has told the site to work
+        self._progress_limit = _ProgressLimit()
 
     def follow(self, instruction: pb.HubMessage) -> None:
         """Note what the hub requests; a trainer can answer only that."""
-        if instruction.HasField("train") and instruction.train.evaluate:
-            self._request = _Request(instruction.train.model.digest, is_test=False)
-        elif instruction.HasField("evaluate"):
-            self._request = _Request(instruction.evaluate.model.digest, instruction.evaluate.test)
+        match instruction.WhichOneof("body"):
+            case "train":
+                self._round = instruction.train.round
+                if instruction.train.evaluate:
+                    self._request = _Request(instruction.train.model.digest, is_test=False)
+            case "evaluate":
+                self._round = instruction.evaluate.model.round
+                self._request = _Request(instruction.evaluate.model.digest, instruction.evaluate.test)
+            case "wait":
+                self._round = 0
 
     async def hello(self, received: pb.Hello) -> pb.Hello:
         """Return the session's first message."""
         hello = egress.hello(received, self._token.min_cases)
-        if self._plan.aggregation.is_secure:
+        if self._allowance.is_masked:
             hello.training_cases = 0
-        cases = {"training_cases": hello.training_cases, "validation_cases": hello.validation_cases}
+        cases = {name: getattr(hello, name) for name in ("training_cases", "validation_cases", "skipped_cases")}
         await self._audit.write("attend", self._token, **cases)
         _log.info("trainer connected", extra=cases)
         return hello
@@ -67,14 +95,14 @@ class Outgoing:
         return None
 
     def _progress(self, received: pb.Progress) -> pb.SiteMessage:
-        exports = set(self._token.exports)
-        if self._plan.training.differential_privacy:
-            exports.discard("gpuUtilisation")  # it depends on the sizes of the batches, which are secret
-        progress = egress.progress(received, exports, self._token.min_cases)
-        if self._plan.aggregation.is_secure:
+        progress = egress.progress(received, self._allowance.exports, self._token.min_cases)
+        progress.round = self._round
+        if self._allowance.is_masked:
             # The first step's share of all steps would reveal the number of training cases.
             progress.fraction = round(progress.fraction, 1)
         self._metrics.show_progress(received)
+        if not self._progress_limit.take():
+            return pb.SiteMessage(heartbeat=pb.Heartbeat())
         return pb.SiteMessage(progress=progress)
 
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
@@ -93,6 +121,7 @@ class Outgoing:
             round=evaluation.round,
             model=evaluation.model_digest.hex(),
             split="test" if evaluation.test else "validation",
+            seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation),
         )

@@ -27,6 +27,7 @@ from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
 from fedward_node.gateway.outgoing import Outgoing
 from fedward_protocol import job_token, rpc
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity
@@ -269,7 +270,9 @@ class Session:
             outgoing = Outgoing(self._token, plan, self._plans.splits, self._audit, self._metrics)
             hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)
-            if not plan.is_external(self._token.site) and 0 < received.training_cases < self._token.min_cases:
+            if not plan.is_external(self._token.site) and is_small_group(
+                received.training_cases, self._token.min_cases
+            ):
                 detail = f"{received.training_cases} training cases, minCases is {self._token.min_cases}"
                 await self._decline(hello, stub, RefusedError(Reason.TOO_FEW_CASES, detail))
             call = stub.Attend()

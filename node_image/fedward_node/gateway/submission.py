@@ -9,6 +9,7 @@ import asyncio
 import hashlib
 import json
 import logging
+import math
 import tempfile
 from collections.abc import AsyncGenerator, Callable, Collection
 from contextlib import suppress
@@ -24,6 +25,7 @@ from pydantic import TypeAdapter
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter
+from fedward_node.gateway.disclosure import Allowance
 from fedward_node.gateway.filters import Release, filter_update
 from fedward_node.gateway.keys import derive_key, load_key
 from fedward_node.gateway.ledger import Ledger
@@ -33,6 +35,7 @@ from fedward_node.gateway.migration import adopt_release
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
 from fedward_node.gateway.relay import check_sender
 from fedward_node.sending import file_chunks, send_update, submitter
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
@@ -77,7 +80,7 @@ class _Submission:
 
     @property
     def filters(self) -> tuple[Filter, ...]:
-        return (*self.plan.privacy.filters, *self.token.required_filters)
+        return Allowance.of_token(self.token, self.plan).filters
 
     @property
     def encoding(self) -> Encoding:
@@ -134,9 +137,9 @@ class Submissions:
         header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
         evaluations.release(part.header.report, header.report, token, plan)
         loss = egress.privacy_loss(part.header)
-        if plan.is_external(token.site):
+        if not Allowance.of_token(token, plan).has_updates:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
-        if header.samples < token.min_cases:
+        if is_small_group(max(header.samples, 1), token.min_cases):
             raise RefusedError(Reason.TOO_FEW_CASES, f"{header.samples} training cases, minCases is {token.min_cases}")
 
         submission = _Submission(token, plan, header, loss, context, channel)
@@ -234,15 +237,21 @@ class Submissions:
         )
         header.digest, header.nbytes = bytes.fromhex(release.digest), release.nbytes
         is_secure = submission.plan.aggregation.is_secure
+        report = header.report
         await self._audit.write(
             "update",
             token,
             round=header.round,
             digest=release.digest,
             nbytes=header.nbytes,
+            nbytes_in=header.release.nbytes_in,
+            model=header.model_digest.hex(),
             samples=header.samples,
-            metrics=evaluations.metric_facts(header.report.metrics),
-            **evaluations.summary_facts(header.report),
+            steps=report.steps,
+            loss=report.train_loss if math.isfinite(report.train_loss) else None,
+            seconds=[report.fetch_seconds, report.evaluate_seconds, report.train_seconds],
+            metrics=evaluations.metric_facts(report.metrics),
+            **evaluations.summary_facts(report),
             filters=list(release.filters),
             # Null without a guarantee; an ε of 0 would be the strongest one.
             epsilon=release.epsilon or None,

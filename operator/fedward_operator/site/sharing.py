@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec
 from fedward_operator.api.site import PublishedDataset
 from fedward_protocol.datasets.inspection import pack_statistics
+from fedward_protocol.datasets.small_groups import is_small_group
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
@@ -20,7 +21,11 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
     if dataset.share == "counts" or statistics is None or statistics.patients < min_cases:
         return SharedDataset(name=dataset.name, cases=result.cases)
     counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
-    warnings = {code: count for code, count in counts.items() if count >= min_cases}
+    warnings = {
+        code: count
+        for code, count in counts.items()
+        if not is_small_group(count, min_cases, others=statistics.cases - count)
+    }
     # Only the usable cases: the difference from all cases could be a count below minCases.
     return SharedDataset(name=dataset.name, cases=statistics.cases, warnings=warnings or None, statistics=statistics)
 

@@ -18,6 +18,7 @@ class NoticeCode(StrEnum):
     SPACING_MIXED = "SpacingMixed"
     SPACING_IMPLAUSIBLE = "SpacingImplausible"
     STATISTICS_UNAVAILABLE = "StatisticsUnavailable"
+    LABEL_NAME_WITHHELD = "LabelNameWithheld"
 
     # Found by comparing sites.
     DIMENSIONS_DIFFER = "DimensionsDiffer"

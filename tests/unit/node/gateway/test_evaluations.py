@@ -109,3 +109,25 @@ async def test_an_external_site_releases_neither_validation_nor_updates(site, hu
     assert await leaving(site, Summaries(), asked=False, test=False) is None
     assert (await site.submit(make_update())).refusal.reason == Reason.PLAN_MISMATCH
     assert hub.headers == []
+
+
+@pytest.mark.parametrize("test", [True, False])
+async def test_no_mean_of_one_patient_leaves_however_many_cases_it_has(study, test):
+    moments = {"dice": summarise([1, 1, 0, 0, 0, 1], "aaaaaa")}
+    left = await leaving(study, Summaries(moments), asked=test, test=test, min_cases=5)
+    assert (dict(left.metrics), left.HasField("summaries")) == ({}, False)
+
+
+@pytest.mark.parametrize(("present", "count", "has_sums"), [(19, 20, False), (16, 20, False), (15, 15, True)])
+async def test_a_count_does_not_reveal_the_few_patients_who_lack_a_label(
+    connected_site, hub, make_update, present, count, has_sums
+):
+    report = (update := make_update()).header.report
+    report.metrics["dice"].CopyFrom(pb.MeanMetric(sum=10, count=20))
+    report.metrics["dice_tumour"].CopyFrom(pb.MeanMetric(sum=0.75 * present, count=present))
+    moments = {"dice": summarise([0.5] * 20), "dice_tumour": summarise([0.75] * present)}
+    report.summaries.CopyFrom(Summaries(moments).message())
+    await connected_site.submit(update, min_cases=5)
+    left = hub.headers[0].report
+    assert left.metrics["dice_tumour"] == pb.MeanMetric(sum=0.75 * count, count=count)
+    assert ("dice_tumour" in left.summaries.moments) == has_sums

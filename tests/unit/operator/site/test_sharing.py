@@ -49,6 +49,12 @@ def test_a_report_that_is_cut_or_of_an_earlier_image_keeps_its_counts():
     assert Report.read('{"cases":120,"labelled":118,"complete":115,"problems":{}}') == Report(COUNTS)
 
 
+def test_a_warning_that_only_a_few_cases_lack_is_not_shared():
+    cases = RESULT.shared.statistics.cases
+    result = RESULT.model_copy(update={"warnings": {"LabelMapEmpty": cases - 1, "QformUsed": cases}})
+    assert shared_of(sharing().datasets[0], result, 5).warnings == {"QformUsed": cases}
+
+
 def containers(spec):
     job = resources.inspection_job(view_policy(resource("policy", spec)), spec, spec.datasets[0], "0" * 32, SETTINGS)
     pod = job["spec"]["template"]["spec"]

@@ -1,0 +1,177 @@
+"""What can leave a hospital through its gateway: the rule of each field, and what a job and a policy allow together.
+
+The gateway enforces an `Allowance`, and `fedward review` describes the same one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum
+
+from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
+from fedward_protocol.plan import Filter, Plan
+from fedward_protocol.scores.estimates.histograms import MOST_CLASSES
+
+PROGRESS_PER_SECOND = 2.0
+PROGRESS_BURST = 40
+"""Progress reports that may leave at once; a short round has a few for each stage."""
+
+
+class Rule(Enum):
+    """Why a field cannot carry a trainer's text or numbers out of the hospital unnoticed."""
+
+    CHOSEN = "the gateway chooses the value, or checks it against the job token"
+    BOUNDED = "the trainer chooses among few values, at a limited rate"
+    DROPPED = "the field does not leave"
+
+
+@dataclass(frozen=True, slots=True)
+class Audited:
+    """The value is in the audit log before it leaves, in these facts of a record."""
+
+    event: str
+    facts: tuple[str, ...]
+
+
+def _audited(event: str, *facts: str) -> Audited:
+    return Audited(event, facts)
+
+
+_SUMMARIES = ("moments", "gains", "histograms")
+
+RULES: Mapping[str, Rule | Audited] = {
+    "Hello.job": Rule.CHOSEN,
+    "Hello.site": Rule.CHOSEN,
+    "Hello.versions": Rule.BOUNDED,
+    "Hello.software": Rule.CHOSEN,
+    "Hello.training_cases": _audited("attend", "training_cases"),
+    "Hello.validation_cases": _audited("attend", "validation_cases"),
+    "Hello.skipped_cases": _audited("attend", "skipped_cases"),
+    "Hello.plan": Rule.DROPPED,
+    "Hello.packs": Rule.BOUNDED,
+    "Progress.round": Rule.CHOSEN,
+    "Progress.stage": Rule.BOUNDED,
+    "Progress.fraction": Rule.BOUNDED,
+    "Progress.loss": Rule.DROPPED,
+    "Throughput.cases_per_second": Rule.BOUNDED,
+    "Throughput.gpu_utilisation": Rule.BOUNDED,
+    "Throughput.data_wait_ratio": Rule.DROPPED,
+    "Throughput.gpu_memory_used": Rule.DROPPED,
+    "Throughput.gpu_memory_size": Rule.DROPPED,
+    "Throughput.amp_scale": Rule.DROPPED,
+    "Throughput.cases": Rule.DROPPED,
+    "Evaluation.round": _audited("evaluation", "round"),
+    "Evaluation.model_digest": _audited("evaluation", "model"),
+    "Evaluation.metrics": _audited("evaluation", "metrics"),
+    "Evaluation.evaluate_seconds": _audited("evaluation", "seconds"),
+    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES),
+    "Evaluation.test": _audited("evaluation", "split"),
+    "Refusal.reason": _audited("failure", "reason"),
+    "Refusal.message": Rule.CHOSEN,
+    "MaskingPost.round": Rule.CHOSEN,
+    "MaskingPost.step": Rule.CHOSEN,
+    "MaskingPost.data": Rule.CHOSEN,
+    "FetchModelRequest.job": Rule.CHOSEN,
+    "FetchModelRequest.digest": _audited("model", "digest"),
+    "FetchModelRequest.offset": _audited("model", "offset"),
+    "FetchModelRequest.accept_compression": Rule.BOUNDED,
+    "FetchModelRequest.header_only": Rule.CHOSEN,
+    "Chunk.offset": Rule.CHOSEN,
+    "Chunk.data": _audited("update", "digest"),
+    "Chunk.compression": Rule.BOUNDED,
+    "UpdateHeader.job": Rule.CHOSEN,
+    "UpdateHeader.site": Rule.CHOSEN,
+    "UpdateHeader.round": _audited("update", "round"),
+    "UpdateHeader.digest": _audited("update", "digest"),
+    "UpdateHeader.nbytes": _audited("update", "nbytes"),
+    "UpdateHeader.model_digest": _audited("update", "model"),
+    "UpdateHeader.samples": _audited("update", "samples"),
+    "UpdateHeader.epsilon": Rule.DROPPED,
+    "UpdateHeader.delta": Rule.DROPPED,
+    "UpdateHeader.masked_samples": _audited("update", "samples"),
+    "UpdateReport.metrics": _audited("update", "metrics"),
+    "UpdateReport.train_loss": _audited("update", "loss"),
+    "UpdateReport.fetch_seconds": _audited("update", "seconds"),
+    "UpdateReport.evaluate_seconds": _audited("update", "seconds"),
+    "UpdateReport.train_seconds": _audited("update", "seconds"),
+    "UpdateReport.steps": _audited("update", "steps"),
+    "UpdateReport.summaries": _audited("update", *_SUMMARIES),
+    "Release.filters": Rule.CHOSEN,
+    "Release.epsilon": Rule.CHOSEN,
+    "Release.delta": Rule.CHOSEN,
+    "Release.spent_epsilon": Rule.CHOSEN,
+    "Release.meaningful": Rule.CHOSEN,
+    "Release.nbytes_in": _audited("update", "nbytes_in"),
+    "Release.filter_seconds": Rule.CHOSEN,
+}
+"""By message and field of `federation.proto`. A test fails for a field that a site can send and that is not here."""
+
+
+@dataclass(frozen=True, slots=True)
+class Allowance:
+    """What may leave one site in one job.
+
+    Attributes:
+        has_updates: the site trains, and validates.
+        filters: the job's, then the hospital's.
+        is_masked: the hub can read only the sum of the sites' updates.
+        has_test: the site tests the delivered model.
+        most_metrics: of one evaluation.
+        has_moments: sums over patients leave with the metrics.
+        has_gains: likewise for the difference to a model that the site trained alone.
+        most_classes: a classifier with more classes releases no histograms.
+        exports: of the trainer's throughput.
+    """
+
+    min_cases: int
+    has_updates: bool
+    filters: tuple[Filter, ...]
+    is_masked: bool
+    has_test: bool
+    most_metrics: int
+    has_moments: bool
+    has_gains: bool
+    most_classes: int
+    exports: frozenset[Export]
+
+    @classmethod
+    def of(
+        cls,
+        plan: Plan,
+        site: str,
+        *,
+        min_cases: int,
+        required_filters: Sequence[Filter],
+        limits: EvaluationLimits | None,
+        exports: Collection[Export],
+    ) -> Allowance:
+        """Combine a job with the settings of a site's policy."""
+        limits = limits or EvaluationLimits()
+        most_metrics = plan.evaluation.most_metrics
+        # With DP-SGD the load of the GPU depends on the sizes of the batches, which are secret.
+        secret = {"gpuUtilisation"} if plan.training.differential_privacy else set()
+        return cls(
+            min_cases=min_cases,
+            has_updates=not plan.is_external(site),
+            filters=(*plan.privacy.filters, *required_filters),
+            is_masked=plan.aggregation.is_secure,
+            has_test=site in plan.test_sites,
+            most_metrics=most_metrics if limits.max_metrics is None else min(most_metrics, limits.max_metrics),
+            has_moments=limits.intervals,
+            has_gains=bool(plan.evaluation.train_alone) and limits.train_alone,
+            most_classes=MOST_CLASSES if limits.max_classes is None else limits.max_classes,
+            exports=frozenset(each for each in exports if each not in secret),
+        )
+
+    @classmethod
+    def of_token(cls, token: JobToken, plan: Plan) -> Allowance:
+        """Combine a job with the settings that its token carries."""
+        return cls.of(
+            plan,
+            token.site,
+            min_cases=token.min_cases,
+            required_filters=token.required_filters,
+            limits=token.evaluation,
+            exports=token.exports,
+        )

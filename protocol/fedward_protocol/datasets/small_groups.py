@@ -1,0 +1,14 @@
+"""The rule of a policy's `privacy.minCases`. Everything that leaves a site is checked with this one function."""
+
+from __future__ import annotations
+
+
+def is_small_group(size: int, min_cases: int, *, others: int = 0) -> bool:
+    """Return whether a number describes too few patients to leave the site.
+
+    Args:
+        size: the patients behind the number; cases only where patients are not known. An empty group is not small.
+        min_cases: the policy's.
+        others: the size of its complement, if the total leaves too: "9 of 10 have a tumour" describes the tenth.
+    """
+    return 0 < size < min_cases or 0 < others < min_cases
