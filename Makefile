@@ -109,6 +109,8 @@ lock: setup     ## resolve the locked requirements anew
 	  --python-version 3.11 --extra dev --constraint $(REQUIREMENTS)/constraints.txt pyproject.toml -o $(REQUIREMENTS)/dev.txt
 	@$(BIN)/uv pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-header --no-annotate \
 	  --python-version 3.11 $(REQUIREMENTS)/release.in -o $(REQUIREMENTS)/release.txt
+	@$(BIN)/uv pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-header --no-annotate \
+	  --python-version 3.11 --constraint $(REQUIREMENTS)/dev.txt $(REQUIREMENTS)/download.in -o $(REQUIREMENTS)/download.txt
 	@for extra in $(LOCKED); do \
 	  $(BIN)/uv pip compile --quiet --universal --generate-hashes --no-emit-index-url --no-header --no-annotate \
 	    --python-version 3.11 --extra $$extra --constraint $(REQUIREMENTS)/dev.txt pyproject.toml -o $(REQUIREMENTS)/$$extra.txt || exit 1; \

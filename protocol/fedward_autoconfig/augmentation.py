@@ -23,7 +23,10 @@ def choose_mirror(draft: Draft, pool: Pool) -> None:
 
     mirror = [axis for axis in axes if axis not in sided]
     reason = "no label belongs to one side"
-    if draft.is_quick:
+    if draft.is_quick and draft.has_resnet and 0 in mirror:
+        mirror = [0]
+        reason = "no label belongs to one side; a short training gains from the fixed orientation of the other axes"
+    elif draft.is_quick:
         mirror = []
         reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"
     elif sided:

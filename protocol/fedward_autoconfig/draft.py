@@ -7,6 +7,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
 
+from fedward_protocol.plan.model import RESNET_UNET
+
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
 
@@ -31,9 +33,13 @@ class Choice:
 
 
 class Draft:
-    """A copy of the user's spec, and the choices that were added to it."""
+    """A copy of the user's spec, and the choices that were added to it. The arguments are those of `configure`."""
 
-    def __init__(self, given: Mapping[str, Any], effort: Effort) -> None:
+    def __init__(
+        self, given: Mapping[str, Any], effort: Effort, *, has_sites_of_0_2: bool = False, has_pretrained: bool = True
+    ) -> None:
+        self.has_sites_of_0_2 = has_sites_of_0_2
+        self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
         self.effort = effort
         self.choices: list[Choice] = []
@@ -45,6 +51,16 @@ class Draft:
     @property
     def is_private(self) -> bool:
         return self.get("training.differentialPrivacy") is not None
+
+    @property
+    def has_noise(self) -> bool:
+        """Whether differential privacy or a filter of the job adds noise to the updates."""
+        filters = {each.get("name") for each in self.get("privacy.filters") or ()}
+        return self.is_private or not filters.isdisjoint({"gaussianNoise", "svt"})
+
+    @property
+    def has_resnet(self) -> bool:
+        return bool(self.get("model.network.name") == RESNET_UNET)
 
     def get(self, field: str) -> Any:
         """Return the value of a field, or None if it has none yet."""

@@ -24,7 +24,7 @@ _SMALLEST_BATCH = 2
 
 # The limits of the plan's fields.
 _LONGEST_EDGE = 2048
-_COARSEST_SPACING = 100.0
+COARSEST_SPACING = 100.0
 _LARGEST_BATCH = 256
 
 
@@ -54,14 +54,10 @@ class Geometry:
 
 def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> Geometry:
     """Choose `training.spacing`, `training.patch`, `model.network` and `training.batchSize`."""
-    for field in ("training.patch", "training.spacing"):
-        if draft.get(field) is not None and len(draft.get(field)) != pool.dimensions:
-            raise ConfigurationError(f"the data are {pool.dimensions}D, so {field} needs {pool.dimensions} numbers")
+    check_dimensions(draft, pool)
     if required := required_patch(draft, pool.dimensions):
         draft.choose("training.patch", required, "the img_size of the network")
-    capacity = memory_gib * _FEATURES_PER_GIB[pool.dimensions]
-    if draft.is_quick or draft.get("training.amp") is False:
-        capacity /= 2  # single precision
+    capacity = feature_capacity(draft, memory_gib, pool.dimensions)
 
     def patch_at(spacing: Sequence[float]) -> Size:
         return tuple(draft.get("training.patch") or _largest_patch(draft, pool, spacing, channels, outputs, capacity))
@@ -87,6 +83,23 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
     return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs))
 
 
+def check_dimensions(draft: Draft, pool: Pool) -> None:
+    """Check that a given patch and spacing have the data's number of axes.
+
+    Raises:
+        ConfigurationError: they have not.
+    """
+    for field in ("training.patch", "training.spacing"):
+        if draft.get(field) is not None and len(draft.get(field)) != pool.dimensions:
+            raise ConfigurationError(f"the data are {pool.dimensions}D, so {field} needs {pool.dimensions} numbers")
+
+
+def feature_capacity(draft: Draft, memory_gib: float, dimensions: int) -> float:
+    """Return how many values the feature maps of a batch may have."""
+    is_single_precision = draft.is_quick or draft.get("training.amp") is False
+    return memory_gib * _FEATURES_PER_GIB[dimensions] / (2 if is_single_precision else 1)
+
+
 def _native_spacing(pool: Pool) -> tuple[list[float], str]:
     spacing = list(pool.spacing)
     reason = f"the median of {pool.cases} cases"
@@ -97,13 +110,13 @@ def _native_spacing(pool: Pool) -> tuple[list[float], str]:
     if pool.dimensions == 3 and are_thick and are_few:
         spacing[across] = max(pool.fine_spacing[across], spacing[plane[-1]])
         reason += "; across the thick slices the 10th percentile, so that few scans lose slices"
-    return [min(float(f"{step:.6g}"), _COARSEST_SPACING) for step in spacing], reason
+    return [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in spacing], reason
 
 
 def _coarsen(pool: Pool, spacing: list[float], most_voxels: int) -> list[float]:
     """Enlarge the finest spacings first, until the median scan has at most so many voxels."""
-    while math.prod(pool.shape(spacing)) > most_voxels and min(spacing) < _COARSEST_SPACING:
-        finest = min(float(f"{1.02 * min(spacing):.3g}"), _COARSEST_SPACING)
+    while math.prod(pool.shape(spacing)) > most_voxels and min(spacing) < COARSEST_SPACING:
+        finest = min(float(f"{1.02 * min(spacing):.3g}"), COARSEST_SPACING)
         spacing = [max(step, finest) for step in spacing]
     return spacing
 

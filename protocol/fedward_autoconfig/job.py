@@ -14,8 +14,10 @@ from fedward_autoconfig.channels import choose_channels
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.geometry import choose_geometry
 from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.regions import choose_regions
 from fedward_autoconfig.schedule import choose_schedule
+from fedward_autoconfig.slices import choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
 
@@ -29,7 +31,13 @@ class Configuration:
 
 
 def configure(
-    statistics: Mapping[str, Statistics], given: Mapping[str, Any], *, effort: Effort, memory_gib: float = 8
+    statistics: Mapping[str, Statistics],
+    given: Mapping[str, Any],
+    *,
+    effort: Effort,
+    memory_gib: float = 8,
+    has_sites_of_0_2: bool = False,
+    has_pretrained: bool = True,
 ) -> Configuration:
     """Complete a job of the built-in segmentation task.
 
@@ -38,6 +46,8 @@ def configure(
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
         effort: "quick" for minutes on a CPU, "full" for the best model on GPUs.
         memory_gib: memory for a training step at each site.
+        has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
+        has_pretrained: whether pretrained weights are available for the first model.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -46,17 +56,21 @@ def configure(
         raise ConfigurationError(f"model.auto.effort is {effort!r}; set it to quick or full")
     if not 0 < memory_gib < math.inf:
         raise ConfigurationError("model.auto.memory must be more than 0, such as 8Gi")
-    draft = Draft(given, effort)
+    draft = Draft(given, effort, has_sites_of_0_2=has_sites_of_0_2, has_pretrained=has_pretrained)
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 
     pool = pool_sites(statistics)
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool)
-    geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
+    if uses_slices(draft, pool):
+        geometry = choose_slices(draft, pool, outputs, memory_gib)
+    else:
+        geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
     choose_mirror(draft, pool)
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
+    choose_postprocessing(draft, pool)
     return Configuration(draft.spec, tuple(draft.choices))
 
 

@@ -18,6 +18,8 @@ _PRIVATE_EPOCHS = 50
 """With differential privacy, each further epoch adds noise or ε."""
 _EVALUATION_SHARE = 0.1
 """Of the training's arithmetic, for the evaluations before the last."""
+_FEWEST_EVALUATIONS = 5
+"""Of trained models, so that there is progress to show and a model to select."""
 _SCORING_WORK = 20
 """For each output and voxel of the original grid: resampling and metrics."""
 _MOST_EPOCHS = 1000
@@ -77,8 +79,9 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
     evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(pool, geometry)
-    every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds))
-    draft.choose("evaluation.every", every, "as often as evaluation stays a small part of the work")
+    every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
+    reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
+    draft.choose("evaluation.every", every, reason)
 
     seconds = (training_work + evaluation_work) / recipe.work_per_second
     hours = min(math.ceil(5 * seconds / 3600), 9999)
@@ -128,7 +131,7 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
     elif draft.get("model.network.name") in ("SwinUNETR", "UNETR"):
         draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
-    elif draft.get("model.initial") is not None:
+    elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     else:
         draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
@@ -142,12 +145,12 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
     the advance by 1 / (1 - β).
     """
-    filters = {each.get("name") for each in draft.get("privacy.filters") or ()}
-    has_noise = draft.is_private or not filters.isdisjoint({"gaussianNoise", "svt"})
-    # Momentum can carry the running variances of batch normalisation below zero.
+    # Momentum moves the weights away from the running statistics of batch normalisation, which are only averaged.
+    # That was measured to be harmless for a ResNetUNet alone.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
-    if not draft.is_quick or has_noise or not has_instance_norm or rounds < _MOMENTUM_ROUNDS:
+    is_suitable = has_instance_norm or draft.has_resnet
+    if not draft.is_quick or draft.has_noise or not is_suitable or rounds < _MOMENTUM_ROUNDS:
         return
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
     momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)
@@ -159,6 +162,6 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
 def _evaluation_work(pool: Pool, geometry: Geometry) -> float:
     """Return the cost of one case: windows that overlap by half, each a third of a training crop, and its scores."""
     along_axes = zip(geometry.shape, geometry.patch, strict=True)
-    windows = math.prod(max(1, math.ceil(2 * length / crop) - 1) for length, crop in along_axes)
+    windows = math.prod(max(1, math.ceil(length / max(1, crop / 2)) - 1) for length, crop in along_axes)
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
     return windows * geometry.crop_work / 3 + scoring

@@ -36,8 +36,10 @@ BLOCK = 262_144
 MAX_HEADER = 8 << 20
 """Bytes of a header at most: some 60,000 tensors."""
 
-STATISTICS = (".running_mean", ".running_var")
-"""Buffers of torch's normalisation layers. They are averaged only: a step could make a variance negative."""
+LARGEST_COMPONENT_VOTES = "largest_component_votes"
+"""The tensor of the built-in task that has the sites' votes on `training.largestComponent`."""
+STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES)
+"""Buffers of torch's normalisation layers, and votes. They are averaged only: a step could make a variance negative."""
 
 Values = NDArray[np.float32]
 Dtype = Literal["F32", "F16"]

@@ -1,4 +1,4 @@
-"""Small CT scans with a liver: one hospital's as a DICOM export, another's as NIfTI."""
+"""Small CT scans of thick slices with a liver: one hospital's as a DICOM export, another's as NIfTI."""
 
 import json
 
@@ -8,15 +8,15 @@ import pydicom
 from hack.dicom_files import write_rtstruct, write_seg, write_series
 
 PATIENTS = 8
-SHAPE = (32, 28, 16)
-AFFINE = np.array([[-4.0, 0, 0, 60], [0, -4.0, 0, 50], [0, 0, 5.0, -40], [0, 0, 0, 1]])
+SHAPE = (64, 64, 8)
+AFFINE = np.array([[-2.0, 0, 0, 60], [0, -2.0, 0, 50], [0, 0, 10.0, -40], [0, 0, 0, 1]])
 
 
 def draw(seed):
     """Return a scan in Hounsfield units, and its liver, which lies off every axis."""
     random = np.random.default_rng(seed)
-    centre = np.array([11, 10, 6]) + random.integers(-1, 2, 3)
-    liver = np.linalg.norm((np.moveaxis(np.indices(SHAPE), 0, -1) - centre) / [9, 7, 5], axis=-1) < 1
+    centre = np.array([22, 20, 3]) + random.integers(-1, 2, 3)
+    liver = np.linalg.norm((np.moveaxis(np.indices(SHAPE), 0, -1) - centre) / [18, 14, 2.5], axis=-1) < 1
     return (np.where(liver, 100, -100) + random.normal(0, 15, SHAPE)).astype(np.int16), liver
 
 

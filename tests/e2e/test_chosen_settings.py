@@ -87,7 +87,7 @@ def train_once_statistics_are_shared(federation, hospitals):
         "sites": {"names": [site.name for site in hospitals]},
         "data": {"dataset": "liver"},
         "rounds": {"count": 1},
-        "training": {"localSteps": 40, "batchSize": 1},
+        "training": {"localSteps": 40, "batchSize": 4},
     }
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
     waiting = wait_until("a verdict", lambda: find(federation.status("automatic").get("conditions", ()), "Admitted"))
@@ -101,7 +101,7 @@ def train_once_statistics_are_shared(federation, hospitals):
     assert status["progress"] == "1/1"
     assert status["score"] == status["metrics"]["dice"]
     chosen = {each["field"] for each in status["choices"]}
-    assert "training.patch" in chosen
+    assert {"training.patch", "model.network.pretrained"} <= chosen, "no pod has a network to download weights"
     assert "training.batchSize" not in chosen
     return status["model"]["sha256"]
 

@@ -19,6 +19,8 @@ from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_close
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured
+from fedward_protocol.pretrained import PRETRAINED
+from fedward_protocol.reasons import RefusedError
 
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """These may change between the attempts of a run."""
@@ -40,6 +42,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         job: the job as the user gave it.
         say: called with progress messages.
         out: the run's folder. If this job was begun there, its choices stay, even where data or machine have changed.
+            Only a job with a folder fetches pretrained weights.
 
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
@@ -54,13 +57,33 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         if site not in found.statistics:
             causes = (str(each) for each in found.findings if each.warning.sites == (site,))
             raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    has_gpu = bool(machine.gpus())
     try:
         limited = _within_gpu_memory(job.job, len(found.statistics))
-        explicit, choices = configured(limited, found.statistics, has_gpu=bool(machine.gpus()))
+        explicit, choices = configured(limited, found.statistics, has_gpu=has_gpu)
+        if out and _lacks_chosen_weights(job.job, explicit, say):
+            explicit, choices = configured(limited, found.statistics, has_gpu=has_gpu, has_pretrained=False)
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+
+
+def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> bool:
+    """Fetch the pretrained weights that the rules chose, and warn if they are not available."""
+    network = explicit.spec.model.network
+    if given.spec.model.network or not (network and network.pretrained):
+        return False
+    from fedward_imaging.training.pretrained import find_weights
+
+    weights = PRETRAINED[network.pretrained]
+    say(f"fetching the pretrained weights {weights.credit()}")
+    try:
+        find_weights(weights)
+    except RefusedError as refused:
+        say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {refused.detail}")
+        return True
+    return False
 
 
 def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:

@@ -22,6 +22,7 @@ from fedward_imaging.importing.channels import Scan, choose_scans, model_channel
 from fedward_imaging.importing.rules import SeriesRule
 from fedward_imaging.importing.sources import list_sources
 from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
+from fedward_imaging.segmentation.specification import needs_volumes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -112,7 +113,7 @@ def _has_image_files(path: Path, plan: Plan) -> bool:
     except RefusedError:
         return False
     endings = {ending_of(file.name) for case in cases for file in case.files} - {""}
-    if len(plan.training.patch) == 3 and plan.training.patch[2] > 1:
+    if needs_volumes(plan):
         endings -= set(PICTURES) - set(TIFF)
     return bool(endings)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.errors import InputError
@@ -13,7 +13,9 @@ from fedward_cli.report.scoreboard import SplitScores, cautions, limits
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.runs.folder import Folder, plan_fields
+from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file
+from fedward_protocol.pretrained import PRETRAINED
 
 _METHOD = (
     "model.initial",
@@ -56,12 +58,33 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         board=board,
         sites=Table(["site", "role", "training cases", "validation cases"], sites),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
+        notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε", "guarantee"], privacy),
         has_local_tensors="model.local" in settings,
         limits=[*cautions(board), *limits(board, result)],
         warnings=read_warnings(out),
     )
     write_file(out / MODEL_CARD, text)
+
+
+def _method_notes(out: Path) -> Iterator[str]:
+    """Yield where the model's first weights came from, and which post-processing it applies."""
+    folder = Folder(out)
+    try:
+        plan = folder.read_plan()
+    except (OSError, InputError):
+        return
+    if plan.model.network and plan.model.network.pretrained:
+        yield f"The encoder was pretrained: {PRETRAINED[plan.model.network.pretrained].credit()}."
+    if not (plan.training.largest_component and folder.model.exists()):
+        return
+    if chosen := regions_chosen_in(folder.model, plan):
+        yield (
+            f"The model keeps only the largest connected component of {', '.join(chosen)}, which improved the "
+            "validation Dice. It cannot find a second, separate piece."
+        )
+    else:
+        yield "The model keeps all connected components, because validation showed no gain from dropping any."
 
 
 def read_settings(out: Path) -> dict[str, str]:

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from importlib import resources
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
-from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
+from fedward_imaging.segmentation.specification import has_resnet, is_softmax, network_arguments, output_names
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
@@ -51,7 +53,9 @@ def load_network():
     config.read_config(FOLDER / "configs" / "{config}")
     config["bundle_root"] = str(FOLDER)
     network = config.get_parsed_content("network_def")
-    network.load_state_dict(network.state_dict() | load_file(FOLDER / "models" / "model.safetensors"))
+    weights = load_file(FOLDER / "models" / "model.safetensors")
+    weights.pop("{votes}", None)  # they belong to the post-processing
+    network.load_state_dict(network.state_dict() | weights)
     return network.eval()
 
 
@@ -78,6 +82,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     network = plan.model.network or Network()
     values = plan.data.label_values or label_values
     return {
+        **(_resnet_files() if has_resnet(plan) else {}),
         DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
         "configs/metadata.json": _json(_metadata(plan, network)),
         "configs/inference.json": _json(_inference(plan, network, values)),
@@ -85,8 +90,14 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     }
 
 
+def _resnet_files() -> dict[str, str]:
+    """Return the source of the one network that MONAI lacks."""
+    source = resources.files("fedward_imaging.segmentation").joinpath("resnet_unet.py").read_text(encoding="utf-8")
+    return {"resnet_unet.py": source}
+
+
 def _loader(config: str) -> str:
-    return _LOADER.replace("{config}", config)
+    return _LOADER.replace("{config}", config).replace("{votes}", LARGEST_COMPONENT_VOTES)
 
 
 def _metadata(plan: Plan, network: Network) -> dict[str, Any]:
@@ -137,15 +148,16 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
     is_2d = len(plan.training.patch) == 2
     cropping = [crop] if is_2d else [_TO_RAS, crop]
     inferer = {"_target_": "SliceInferer", "spatial_dim": 2} if is_2d else {"_target_": "SlidingWindowInferer"}
+    module = "resnet_unet" if has_resnet(plan) else "monai.networks.nets"
     return {
         "bundle_root": ".",
         "output_dir": "$@bundle_root + '/eval'",
         "cases": [],
         "device": "$torch.device('cuda' if torch.cuda.is_available() else 'cpu')",
         "imports": ["$import torch", "$from safetensors.torch import load_file"],
-        "network_def": {"_target_": f"monai.networks.nets.{network.name}", **network_arguments(plan)},
+        "network_def": {"_target_": f"{module}.{network.name}", **network_arguments(plan)},
         "network": "$@network_def.to(@device)",
-        "trained": "$load_file(@bundle_root + '/models/model.safetensors')",
+        **_trained(plan),
         "weights": "$@network.load_state_dict(@network.state_dict() | @trained)",
         "cropping": {"_target_": "Compose", "transforms": [step | {"keys": ["image", "cropped"]} for step in cropping]},
         "preprocessing": {
@@ -185,6 +197,21 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
     }
 
 
+def _trained(plan: Plan) -> dict[str, str]:
+    """Load the weights, and take from them the outputs of which only the largest component is kept."""
+    loaded = "$load_file(@bundle_root + '/models/model.safetensors')"
+    if not plan.training.largest_component:
+        return {"trained": loaded}
+    first = 1 if is_softmax(plan) else 0
+    outputs = [first + region_names(plan.data).index(region) for region in plan.training.largest_component]
+    votes = repr(LARGEST_COMPONENT_VOTES)
+    return {
+        "tensors": loaded,
+        "trained": f"${{name: each for name, each in @tensors.items() if name != {votes}}}",
+        "single_pieces": f"$[output for output, vote in zip({outputs}, @tensors[{votes}]) if vote > 0]",
+    }
+
+
 def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> list[dict[str, Any]]:
     """Write a label map for softmax, and for sigmoid a mask for each region, because those may overlap."""
     steps: list[dict[str, Any]] = [
@@ -192,6 +219,9 @@ def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> li
         {"_target_": "ResampleToMatchd", "key_dst": "cropped", "mode": "bilinear", "padding_mode": "border"},
         {"_target_": "AsDiscreted", **({"argmax": True} if is_softmax(plan) else {"threshold": 0.5})},
     ]
+    if plan.training.largest_component:
+        options = {"applied_labels": "@single_pieces", "is_onehot": not is_softmax(plan)}
+        steps.append({"_target_": "KeepLargestConnectedComponentd", **options})
     if is_softmax(plan) and label_values:
         values = {each.region: each.value for each in label_values}
         targets = [0, *(values.get(region, 0) for region in region_names(plan.data))]

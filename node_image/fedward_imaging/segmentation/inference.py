@@ -18,8 +18,10 @@ from monai.data.utils import compute_importance_map
 from numpy.typing import NDArray
 
 from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
+from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.networks import forward
+from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import resample, source_box
@@ -27,6 +29,7 @@ from fedward_imaging.segmentation.specification import is_softmax, output_names,
 from fedward_imaging.training.device import half_precision
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 MOST_LOGITS = 3 * 2**28
 """Held at once: 3 GiB. Windows that reach into several tiles are computed for each."""
@@ -58,6 +61,16 @@ class Segmentation:
         byte, bit = divmod(region, 8)
         return np.asarray(self.values[byte] & (1 << bit) != 0)
 
+    def keep_largest_component(self, region: int) -> None:
+        """Remove the smaller connected components of a region, by its index in `region_names`."""
+        mask = self.mask(region)
+        dropped = mask & ~largest_component(mask)
+        if self.is_exclusive:
+            self.values[0][dropped] = 0
+        else:
+            byte, bit = divmod(region, 8)
+            self.values[byte][dropped] ^= 1 << bit
+
     def label_map(self, values: Iterable[tuple[int, int]]) -> NDArray[np.uint16]:
         """Paint pairs of a region's index and its value into one label map; a later one covers an earlier one."""
         labels = np.zeros(self.values.shape[1:], np.uint16)
@@ -78,11 +91,27 @@ def segment(
     return segment_prepared(network, prepared.image, prepared.origin, plan)
 
 
-@torch.inference_mode()
 def segment_prepared(
     network: torch.nn.Module, image: torch.Tensor, origin: Origin, plan: Plan, most_logits: int = MOST_LOGITS
 ) -> Segmentation:
     """Segment a prepared image (channels, X, Y, Z), on the grid that it comes from."""
+    result = segment_without_postprocessing(network, image, origin, plan, most_logits)
+    postprocess(result, network, plan)
+    return result
+
+
+def postprocess(found: Segmentation, network: torch.nn.Module, plan: Plan) -> None:
+    """Keep only the largest component of the regions for which the network's votes are in favour."""
+    if plan.training.largest_component:
+        for region in chosen_regions(plan, network.get_buffer(LARGEST_COMPONENT_VOTES).tolist()):
+            found.keep_largest_component(region_names(plan.data).index(region))
+
+
+@torch.inference_mode()
+def segment_without_postprocessing(
+    network: torch.nn.Module, image: torch.Tensor, origin: Origin, plan: Plan, most_logits: int = MOST_LOGITS
+) -> Segmentation:
+    """Return the network's own decision for each voxel."""
     network.eval()
     outputs = len(output_names(plan))
     if is_softmax(plan):

@@ -10,11 +10,17 @@ from pathlib import Path
 import torch
 from monai.networks import nets
 
-from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names
-from fedward_imaging.training.layers import check_layers
+from fedward.weights import read_weights
+from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.resnet_unet import ResNetUNet
+from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
+from fedward_imaging.training.layers import check_layers, freeze, repair_variances
+from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import read_tensors
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, read_tensors
 
 # Those that take an image (batch, channels, X, Y, Z) and return a map of logits of the same size for each region.
 NETWORKS = (
@@ -22,6 +28,7 @@ NETWORKS = (
     "BasicUNet",
     "DynUNet",
     "HighResNet",
+    RESNET_UNET,
     "SegResNet",
     "SegResNetDS",
     "SwinUNETR",
@@ -29,6 +36,8 @@ NETWORKS = (
     "UNETR",
     "VNet",
 )
+_FIRST_LOGIT = -3.0
+"""Of each region. Most voxels are background, and steps that only learn this would disturb a pretrained encoder."""
 
 
 def build_network(plan: Plan) -> torch.nn.Module:
@@ -43,7 +52,7 @@ def build_network(plan: Plan) -> torch.nn.Module:
     if network.name not in NETWORKS:
         detail = f"model.network.name is {network.name!r}{_nearest(network.name, NETWORKS)}"
         raise RefusedError(Reason.NETWORK_INVALID, detail)
-    architecture = getattr(nets, network.name)
+    architecture = ResNetUNet if network.name == RESNET_UNET else getattr(nets, network.name)
     known = inspect.signature(architecture).parameters
     if unknown := [name for name in network.args if name not in known]:
         detail = f"model.network.args of {network.name} has {unknown[0]!r}{_nearest(unknown[0], list(known))}"
@@ -53,9 +62,28 @@ def build_network(plan: Plan) -> torch.nn.Module:
         built: torch.nn.Module = architecture(**arguments)
     except Exception as error:
         raise RefusedError(Reason.NETWORK_INVALID, f"model.network.args of {network.name}: {error}") from error
+    if regions := plan.training.largest_component:
+        built.register_buffer(LARGEST_COMPONENT_VOTES, torch.zeros(len(regions)))
+    freeze(built, plan.model)
     if plan.training.differential_privacy:
-        check_layers(built)
+        check_layers(built, plan.model)
     return built
+
+
+def initialise(network: torch.nn.Module, plan: Plan) -> None:
+    """Turn a network with random weights into the job's first model.
+
+    Raises:
+        RefusedError: NETWORK_INVALID if the pretrained weights are not available.
+    """
+    if not isinstance(network, ResNetUNet):
+        return
+    assert network.head.bias is not None
+    torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT)
+    name = plan.model.network and plan.model.network.pretrained
+    if name and plan.model.initial is None:
+        weights = read_weights(find_weights(PRETRAINED[name]))
+        network.load_encoder({name: torch.from_numpy(values) for name, values in weights.items()})
 
 
 def load_network(plan: Plan, model: Path) -> torch.nn.Module:
@@ -72,6 +100,7 @@ def load_network(plan: Plan, model: Path) -> torch.nn.Module:
             detail = f"the weights do not fit the plan's network at {name}; use model and plan of the same job"
             raise RefusedError(Reason.NETWORK_INVALID, detail)
     network.load_state_dict(weights, strict=False)  # without integer buffers, such as counters
+    repair_variances(network)
     return network.eval()
 
 
@@ -95,6 +124,8 @@ def check_network(plan: Plan) -> None:
     detail = f"{(plan.model.network or Network()).name} cannot be trained on a patch of {plan.training.patch} voxels"
     for multiple in (8, 16, 32, 64):
         sizes = [max(1, round(length / multiple)) * multiple for length in plan.training.patch]
+        if (across := slice_axis(plan)) is not None:
+            sizes[across] = plan.training.patch[across]
         if _try_patch(plan, sizes) is None:
             detail += f"; multiples of {multiple} work, such as training.patch: {sizes}"
             raise RefusedError(Reason.NETWORK_INVALID, detail)

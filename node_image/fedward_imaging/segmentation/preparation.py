@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.boxes import Box, bounding_box, whole
 from fedward_imaging.segmentation.preprocessing import preprocessing
+from fedward_imaging.segmentation.specification import needs_volumes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -92,6 +93,6 @@ def _check_dimensions(shape: tuple[int, ...], plan: Plan) -> None:
     if len(patch) == 2 and shape[2] > 1:
         detail = "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch"
         raise RefusedError(Reason.CASE_UNREADABLE, detail)
-    if len(patch) == 3 and patch[2] > 1 and shape[2] == 1:
+    if needs_volumes(plan) and shape[2] == 1:
         detail = "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch"
         raise RefusedError(Reason.CASE_UNREADABLE, detail)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, TypeAlias
 
 from fedward_imaging.datasets.layouts import wanted_channels
+from fedward_imaging.segmentation.specification import slice_axis
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import implied_normalization
 
@@ -27,6 +28,8 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
     steps += _scale_channels(normalizations(plan))
     if plan.training.spacing:
         spacing = [*plan.training.spacing, -1.0][:3]  # -1 leaves the one slice of a 2D image as it is
+        if (across := slice_axis(plan)) is not None:
+            spacing[across] = -1.0  # interpolated slices would only be blurred
         modes = ["bilinear", "nearest"][: len(keys)]
         steps.append(("Spacingd", {"keys": keys, "pixdim": spacing, "mode": modes}))
     return steps

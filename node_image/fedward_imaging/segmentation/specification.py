@@ -6,6 +6,7 @@ from typing import Any
 
 from fedward_imaging.datasets.layouts import region_names, wanted_channels
 from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan.model import RESNET_UNET
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -23,6 +24,23 @@ def output_names(plan: Plan) -> tuple[str, ...]:
 def volume_patch(plan: Plan) -> tuple[int, ...]:
     """Return the patch with three axes; a 2D image is a volume of one slice."""
     return (*plan.training.patch, 1)[:3]
+
+
+def slice_axis(plan: Plan) -> int | None:
+    """Return the axis along which a 2D network segments a volume slice by slice; None for other networks."""
+    arguments = network_arguments(plan)
+    axis = arguments.get("slice_axis", 2)
+    return axis if has_resnet(plan) and arguments["spatial_dims"] == 3 and axis in range(3) else None
+
+
+def needs_volumes(plan: Plan) -> bool:
+    """Return whether the model cannot be applied to a 2D image."""
+    return volume_patch(plan)[2] > 1 or slice_axis(plan) is not None
+
+
+def has_resnet(plan: Plan) -> bool:
+    """Return whether the network is a ResNetUNet."""
+    return (plan.model.network or Network()).name == RESNET_UNET
 
 
 def network_arguments(plan: Plan) -> dict[str, Any]:
@@ -48,6 +66,8 @@ def check_settings(plan: Plan) -> None:
     axes = len(training.patch)
     channels = len(plan.data.modalities)
     unknown = {each.region for each in plan.data.label_values or ()} - set(region_names(plan.data))
+    single = training.largest_component or ()
+    network = plan.model.network or Network()
     if training.spacing and len(training.spacing) != axes:
         detail = f"training.spacing has {len(training.spacing)} numbers and training.patch {axes}; "
         detail += "give both two for 2D images, or three for volumes"
@@ -57,6 +77,12 @@ def check_settings(plan: Plan) -> None:
         detail = "training.mirror names axis 2, but 2D images have only 0 and 1"
     elif unknown:
         detail = f"data.labelValues names {min(unknown)}, which is not among data.regions"
+    elif len(set(single)) < len(single) or not set(single) <= set(region_names(plan.data)):
+        detail = f"training.largestComponent must name regions once each, out of {', '.join(region_names(plan.data))}"
+    elif single and training.differential_privacy:
+        detail = "ε does not cover the sites' votes on training.largestComponent; remove it"
+    elif network.pretrained and not has_resnet(plan):
+        detail = f"model.network.pretrained fits only the network {RESNET_UNET}; for others use model.initial"
     else:
         return
     raise RefusedError(Reason.NETWORK_INVALID, detail)

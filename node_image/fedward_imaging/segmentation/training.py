@@ -18,10 +18,12 @@ import fedward
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.networks import forward
-from fedward_imaging.segmentation.specification import volume_patch
+from fedward_imaging.segmentation.resnet_unet import ResNetUNet
+from fedward_imaging.segmentation.specification import has_resnet, volume_patch
 from fedward_imaging.segmentation.transforms import Crop, Crops, mirrored_axes
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision
+from fedward_imaging.training.layers import start_training, trained_parameters
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -41,12 +43,18 @@ class PrivateGradients(Protocol):
         """Set `grad` from one loss for each patient."""
 
 
-def shuffled_batches(cases: int, size: int, seed: int) -> Iterator[list[tuple[int, int]]]:
-    """Yield batches of indices of `Crops` without end, each case once in an epoch."""
+def shuffled_batches(cases: int, size: int, seed: int, *, fill: bool = False) -> Iterator[list[tuple[int, int]]]:
+    """Yield batches of indices of `Crops` without end, each case once in an epoch.
+
+    With `fill`, further crops complete the last batch of an epoch, since small batches harm batch normalisation.
+    """
     for epoch in itertools.count():
         order = generator(seed, "order", epoch).permutation(cases).tolist()
+        crops = [(case, seed_of(seed, "example", epoch, case)) for case in order]
+        further = range(-cases % size if fill else 0)
+        crops += [(order[each % cases], seed_of(seed, "further example", epoch, each)) for each in further]
         for start in range(0, cases, size):
-            yield [(case, seed_of(seed, "example", epoch, case)) for case in order[start : start + size]]
+            yield crops[start : start + size]
 
 
 def train(
@@ -107,10 +115,10 @@ def _train(
     total = task.steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
     loss_sum = checkpoint.state.get("loss", 0.0)
-    batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed)
+    batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=has_resnet(plan))
     seed = secrets.randbits(63) if private else task.seed
 
-    network.train()
+    start_training(network, plan.model)
     saved_at = time.monotonic()
     waits: list[float] = []
     for count, crops in _load(cases, list(itertools.islice(batches, done, total)), plan, stepper.device, waits):
@@ -195,7 +203,7 @@ class _Stepper:
         self._optimizer.zero_grad(set_to_none=True)
         value = math.nan
         if self._private:
-            self._private.set_gradient(list(self._network.parameters()), (self._loss([crop]) for crop in crops))
+            self._private.set_gradient(trained_parameters(self._network), (self._loss([crop]) for crop in crops))
         else:
             loss = self._loss(list(crops))
             value = float(loss.detach())
@@ -222,5 +230,8 @@ def _optimizer(network: torch.nn.Module, training: Training, learning_rate: floa
     options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
     if training.optimizer.name == "SGD":
         options |= {"momentum": 0.9, "nesterov": True}
-    optimizer: torch.optim.Optimizer = getattr(torch.optim, training.optimizer.name)(network.parameters(), **options)
+    if isinstance(network, ResNetUNet):
+        options["fused"] = True  # with so many parameters for so little arithmetic, a step takes a tenth of the time
+    kind = getattr(torch.optim, training.optimizer.name)
+    optimizer: torch.optim.Optimizer = kind(trained_parameters(network), **options)
     return optimizer

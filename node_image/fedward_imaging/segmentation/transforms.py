@@ -158,9 +158,9 @@ class _RandomCrop(transforms.Randomizable):
         """Return a random rotation and scaling in millimetres, as a matrix for voxel indices."""
         angles = self.R.uniform(-self._changes.rotation, self._changes.rotation, 3)
         zoom = np.full(3, 1 + self.R.uniform(-self._changes.scaling, self._changes.scaling))
-        is_flat = self._patch[2] == 1
-        if is_flat or spacing.max() >= _THICK * spacing.min():
-            normal = 2 if is_flat else int(spacing.argmax())
+        flat_axes = np.flatnonzero(self._patch == 1)
+        if len(flat_axes) or spacing.max() >= _THICK * spacing.min():
+            normal = int(flat_axes[-1] if len(flat_axes) else spacing.argmax())
             angles[np.arange(3) != normal] = 0
             zoom[normal] = 1
         rotation = Rotation.from_euler("xyz", angles, degrees=True).as_matrix()

@@ -13,8 +13,9 @@ from numpy.typing import NDArray
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
-from fedward_imaging.segmentation.inference import Segmentation, predict, segment_prepared
+from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.scores import Mask, metric_names, score_regions
 from fedward_protocol.plan import Plan
 
@@ -38,8 +39,9 @@ def score_cases(
     task: fedward.Task,
     *,
     is_test: bool = False,
+    ballot: Ballot | None = None,
 ) -> fedward.Scores:
-    """Return the metrics of each case; `names` has its name and its patient."""
+    """Return the metrics of each case; `names` has its name and its patient. Each case is also added to `ballot`."""
     evaluation = plan.evaluation
     if is_test and evaluation.surface_tolerance is None:
         evaluation = evaluation.model_copy(update={"surface_tolerance": _TEST_TOLERANCE_MM})
@@ -48,7 +50,7 @@ def score_cases(
     for item in cases:
         if task.stopped:
             break
-        rows.append(score_case(network, item(), plan))
+        rows.append(score_case(network, item(), plan, ballot))
         task.progress(len(rows) / len(cases), stage="evaluate")
     possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
@@ -59,10 +61,19 @@ def score_cases(
     return fedward.Scores(CaseScores([case for case, _ in scored], [patient for _, patient in scored], values))
 
 
-def score_case(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> dict[str, float]:
-    """Return the metrics of a prepared case."""
-    found = segment_prepared(network, case["image"], case["origin"], plan)
-    return score_segmentation(found, original_parts(case), case["parts"].numpy(), case["origin"].spacing, plan)
+def score_case(
+    network: torch.nn.Module, case: dict[str, Any], plan: Plan, ballot: Ballot | None = None
+) -> dict[str, float]:
+    """Return the metrics of a prepared case, and add it to the ballot on post-processing."""
+    found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
+    truth = original_parts(case)
+    parts = case["parts"].numpy()
+    for index, region in enumerate(region_names(plan.data)):
+        if ballot and region in ballot.gains:
+            is_known = ~_voxels(truth, parts[:, index] == UNKNOWN)
+            ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
+    postprocess(found, network, plan)
+    return score_segmentation(found, truth, parts, case["origin"].spacing, plan)
 
 
 def score_segmentation(

@@ -10,10 +10,13 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import ndimage
 
+from fedward_imaging.components import components
 from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
 
 _SAMPLE = 200_000
 """Voxels of a channel from which its distribution is estimated."""
+_SPECK = 0.02
+"""Share of a label's largest piece below which another piece counts as a slip in drawing."""
 
 
 class Scale(Enum):
@@ -54,6 +57,19 @@ class Channel:
 
 
 @dataclass(frozen=True, slots=True)
+class Shape:
+    """One label of a scan.
+
+    Attributes:
+        is_one_piece: whether it has no second connected component, apart from specks.
+        thickness: mean length of a straight line through it, in millimetres, along the finest axes.
+    """
+
+    is_one_piece: bool
+    thickness: float
+
+
+@dataclass(frozen=True, slots=True)
 class Measurement:
     """One scan. Lengths are in millimetres, with two axes for a 2D image.
 
@@ -64,6 +80,7 @@ class Measurement:
         voxels: of each label (labels).
         centres: mean position of each label (labels, 3).
         spreads: standard deviation of its position (labels, 3).
+        shapes: of each label; None where the scan lacks it.
     """
 
     spacing: tuple[float, ...]
@@ -74,6 +91,7 @@ class Measurement:
     voxels: NDArray[np.float32]
     centres: NDArray[np.float32]
     spreads: NDArray[np.float32]
+    shapes: tuple[Shape | None, ...] = ()
 
 
 def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles: int) -> Measurement:
@@ -102,6 +120,7 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         voxels=moments[:, 0, 0].astype(np.float32),
         centres=(centres * spacing).astype(np.float32),
         spreads=(np.sqrt(variances) * spacing).astype(np.float32),
+        shapes=_shapes(scan, labels, spacing[:dimensions]),
     )
 
 
@@ -136,6 +155,29 @@ def _moments(scan: Scan, labels: Sequence[str]) -> NDArray[np.float64]:
         for value in sorted(by_value.keys() & scan.legend.get(name, ())):
             moments[index] += by_value[value]
     return moments
+
+
+def _shapes(scan: Scan, labels: Sequence[str], spacing: NDArray[np.float64]) -> tuple[Shape | None, ...]:
+    boxes = {value: box for value, box in enumerate(ndimage.find_objects(scan.labels), 1) if box is not None}
+    shapes: list[Shape | None] = []
+    for name in labels:
+        values = sorted(boxes.keys() & scan.legend.get(name, ()))
+        if not values:
+            shapes.append(None)
+            continue
+        edges = zip(*(boxes[value] for value in values), strict=True)
+        box = tuple(slice(min(each.start for each in axis), max(each.stop for each in axis)) for axis in edges)
+        shapes.append(_shape(np.isin(scan.labels[box], values), spacing))
+    return tuple(shapes)
+
+
+def _shape(mask: NDArray[np.bool_], spacing: NDArray[np.float64]) -> Shape:
+    sizes = np.sort(components(mask)[1])
+    lengths = []
+    for axis in np.argsort(spacing, kind="stable")[:2].tolist():
+        lines = np.count_nonzero(np.diff(mask, axis=axis, prepend=False, append=False)) / 2
+        lengths.append(float(sizes.sum() / lines * spacing[axis]))
+    return Shape(is_one_piece=len(sizes) == 1 or bool(sizes[-2] < _SPECK * sizes[-1]), thickness=min(lengths))
 
 
 def _channel(values: NDArray[np.float32], foreground: NDArray[np.bool_], quantiles: int) -> Channel:

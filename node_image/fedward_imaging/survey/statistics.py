@@ -121,11 +121,16 @@ def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: in
 def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> LabelStatistics:
     containing = [case for case in cases if case.measurement.voxels[index]]
     is_rare = 0 < _patients(containing) < min_cases
+    shapes = [shape for case in containing for shape in case.measurement.shapes[index : index + 1] if shape]
+    is_described = bool(shapes) and not is_rare
+    thickness = float(np.median([shape.thickness for shape in shapes])) if is_described else None
     return LabelStatistics(
         name=name,
         value=folder.label_values[name],
         drawn=name not in folder.undrawn,
         cases=None if is_rare else len(containing),
+        one_piece=all(shape.is_one_piece for shape in shapes) if is_described else None,
+        thickness=float(f"{thickness:.1g}") if thickness else None,
     )
 
 

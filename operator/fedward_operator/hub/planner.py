@@ -141,14 +141,16 @@ class Planner:
         job = FederatedJob(api_version=API_VERSION, kind="FederatedJob", metadata=metadata, spec=spec)
         labels = {site.name: site.labels for site in self._caches.sites.values()}
         try:
-            heartbeats = self._heartbeats(training_sites(selected_sites(job, labels), spec.evaluation))
+            sites = selected_sites(job, labels)
+            heartbeats = self._heartbeats(training_sites(sites, spec.evaluation))
             shared = shared_data(spec.data.dataset, heartbeats)
             if spec.model.auto and (missing := shared.missing()):
                 return missing
             # A site without GPUs would train on its CPU, and every round would wait for it.
             requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
             has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
-            job, choices = configured(job, shared.statistics, has_gpu=has_gpu)
+            versions = [each.offer.version if each else "" for each in self._heartbeats(sites).values()]
+            job, choices = configured(job, shared.statistics, has_gpu=has_gpu, versions=versions)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
         except UnresolvableError as error:
             return Problem("SpecInvalid", str(error)[:2048])

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 
@@ -85,7 +86,12 @@ def code_of(data: Mapping[str, str]) -> dict[str, str]:
 
 
 def configured(
-    job: FederatedJob, statistics: Mapping[str, Statistics], *, has_gpu: bool
+    job: FederatedJob,
+    statistics: Mapping[str, Statistics],
+    *,
+    has_gpu: bool,
+    versions: Iterable[str] = (),
+    has_pretrained: bool = True,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Replace `model.auto` by explicit fields, and return the reason for each; any other job stays as it is.
 
@@ -93,6 +99,8 @@ def configured(
         job: the job as the user wrote it: every field that is set wins, also one that equals its default.
         statistics: of the job's data set, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
+        versions: of all sites of the job, also external ones; empty text for one that has not reported any.
+        has_pretrained: whether pretrained weights are available for the first model.
 
     Raises:
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
@@ -105,7 +113,13 @@ def configured(
     memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     try:
         made = configure(
-            statistics, given, effort=auto.effort or ("full" if has_gpu else "quick"), memory_gib=memory_gib
+            statistics,
+            given,
+            effort=auto.effort or ("full" if has_gpu else "quick"),
+            memory_gib=memory_gib,
+            # The job's own image may be built on any release.
+            has_sites_of_0_2=job.spec.image is not None or any(map(_is_before_0_3, versions)),
+            has_pretrained=has_pretrained,
         )
         spec = FederatedJobSpec.model_validate(made.spec)
     except ConfigurationError as error:
@@ -115,6 +129,11 @@ def configured(
         findings = (FieldError(("spec", *each["loc"]), f"{each['msg']}; {remedy}") for each in error.errors())
         raise UnresolvableError(*findings) from error
     return job.model_copy(update={"spec": spec}), tuple(made.choices)
+
+
+def _is_before_0_3(version: str) -> bool:
+    found = re.match(r"(\d+)\.(\d+)", version)
+    return found is None or (int(found[1]), int(found[2])) < (0, 3)
 
 
 def selected_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:

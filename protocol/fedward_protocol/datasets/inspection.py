@@ -8,7 +8,7 @@ import zlib
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Any
 
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter
 
@@ -28,6 +28,7 @@ MIN_CASES_VARIABLE = "FEDWARD_INSPECTION_MIN_CASES"
 PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
 """Requests statistics too; its value is the folder for the parts of the report after the first."""
 
+_FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _LONGEST_UNPACKED = 1 << 19
 
 Count = Annotated[int, Field(ge=0, le=10_000_000)]
@@ -132,21 +133,34 @@ def show_counts(counts: Mapping[str, int]) -> str:
 
 
 def pack_statistics(statistics: Statistics) -> str:
-    """Compress statistics into one line of ASCII."""
-    document = statistics.model_dump(mode="json")
+    """Compress statistics into one line of ASCII.
+
+    Hubs of version 0.2 refuse unknown fields but ignore what follows a zlib stream, so newer fields have their own.
+    """
     # Columns compress better than rows.
-    document["labels"] = {name: [label[name] for label in document["labels"]] for name in LabelStatistics.model_fields}
-    text = json.dumps(document, separators=(",", ":"), ensure_ascii=False)
-    return base64.b85encode(zlib.compress(text.encode(), level=9)).decode()
+    columns = {name: [getattr(label, name) for label in statistics.labels] for name in LabelStatistics.model_fields}
+    document = statistics.model_dump(mode="json") | {"labels": {name: columns.pop(name) for name in _FIRST_COLUMNS}}
+    texts = [json.dumps(each, separators=(",", ":"), ensure_ascii=False) for each in (document, columns)]
+    return base64.b85encode(b"".join(zlib.compress(text.encode(), level=9) for text in texts)).decode()
 
 
 def unpack_statistics(packed: str) -> Statistics | None:
-    """Read what `pack_statistics` wrote; None where the text is anything else."""
-    reader = zlib.decompressobj()
+    """Read what `pack_statistics` of any version wrote; None where the text is anything else."""
     try:
-        document = json.loads(reader.decompress(base64.b85decode(packed), _LONGEST_UNPACKED))
-        columns = dict(document["labels"])
+        document, rest = _read_stream(base64.b85decode(packed))
+        later = dict(_read_stream(rest)[0]) if rest else {}
+        columns = {name: later[name] for name in LabelStatistics.model_fields if name in later}
+        columns |= dict(document["labels"])
         document["labels"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
-        return Statistics.model_validate(document) if reader.eof else None
+        return Statistics.model_validate(document)
     except (ValueError, TypeError, KeyError, RecursionError, zlib.error):
         return None
+
+
+def _read_stream(data: bytes) -> tuple[Any, bytes]:
+    """Return the JSON of the first zlib stream, and the bytes after it."""
+    reader = zlib.decompressobj()
+    text = reader.decompress(data, _LONGEST_UNPACKED)
+    if not reader.eof:
+        raise ValueError("the stream is cut short or too long")
+    return json.loads(text), reader.unused_data

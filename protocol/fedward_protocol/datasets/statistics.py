@@ -7,6 +7,7 @@ from typing import Annotated
 from pydantic import Field
 
 from fedward_protocol.plan import MOST_REGIONS, Axis, Frozen
+from fedward_protocol.plan.base import is_unset
 
 Count = Annotated[int, Field(ge=0, le=10_000_000)]
 PerAxis = Annotated[tuple[Annotated[float, Field(gt=0)], ...], Field(min_length=2, max_length=3)]
@@ -31,6 +32,12 @@ class LabelStatistics(Frozen):
     value: int = Field(ge=1, le=65535, description="Its value in a label map")
     drawn: bool = Field(True, description="False if the site declares that it has not drawn this label")
     cases: Count | None = Field(None, description="Cases that contain it; left out if they are too few to share")
+    one_piece: bool | None = Field(
+        None, exclude_if=is_unset, description="Whether it is one connected piece in every case that contains it"
+    )
+    thickness: float | None = Field(
+        None, gt=0, exclude_if=is_unset, description="Median length of a straight line through it, in millimetres"
+    )
 
 
 class Statistics(Frozen):

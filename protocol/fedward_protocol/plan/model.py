@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from fnmatch import fnmatchcase
+from typing import Annotated, Literal
 
 from pydantic import (
     Field,
@@ -15,19 +16,27 @@ from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, built_in_task
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """No part begins with a dot, so the path cannot lead out of the program's folder."""
 
+RESNET_UNET = "ResNetUNet"
+"""The one network of the built-in task that is not a class of MONAI's."""
+
 TensorPatterns = Annotated[
     tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(min_length=1, max_length=64)
 ]
 
 
 class Network(Frozen):
-    """A network of MONAI's, by name, trained with the built-in segmentation task."""
+    """A network, by name, trained with the built-in segmentation task."""
 
-    name: Annotated[str, Field(max_length=64, description="Class of monai.networks.nets")] = "SegResNet"
+    name: Annotated[str, Field(max_length=64, description=f"Class of monai.networks.nets, or {RESNET_UNET}")] = (
+        "SegResNet"
+    )
     args: Annotated[
         dict[str, JsonValue],
         Field(description="Keyword arguments of the class; channels and classes follow from the data where left out"),
     ] = {}
+    pretrained: Literal["timm/resnet18.a1_in1k"] | None = Field(
+        None, exclude_if=is_unset, description=f"Public weights that the encoder of a {RESNET_UNET} starts from"
+    )
 
 
 class Bundle(Frozen):
@@ -99,6 +108,10 @@ class Model(Frozen):
         exclude_if=is_unset,
         description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
+
+    def may_change(self, tensor: str) -> bool:
+        """Return whether training may change a tensor: it is trainable, or stays at the site."""
+        return any(fnmatchcase(tensor, pattern) for pattern in (*(self.trainable or ("*",)), *self.local))
 
     @property
     def built_in_task(self) -> BuiltInTask | None:

@@ -10,7 +10,7 @@ from pydantic import (
     model_validator,
 )
 
-from fedward_protocol.plan.base import Axis, Frozen, Millimetres, Voxels, is_unset
+from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
 
 
 class Optimizer(Frozen):
@@ -207,6 +207,17 @@ class Training(Frozen):
     warmup_steps: (
         Annotated[
             int, Field(ge=0, le=10_000, description="Steps at the start of each round in which the learning rate rises")
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    largest_component: (
+        Annotated[
+            tuple[RegionName, ...],
+            Field(
+                max_length=MOST_REGIONS,
+                description="Regions that are always one piece; the model keeps only their largest connected "
+                "component if that improves the sites' validation Dice",
+            ),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

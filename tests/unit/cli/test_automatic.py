@@ -1,7 +1,9 @@
 """Jobs that are configured from the sites' data."""
 
+import numpy as np
 import pytest
 from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.imaging.survey import sites
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
@@ -77,3 +79,13 @@ def test_a_note_names_the_limit_that_all_scores_need(documents):
     (note,) = notes(load_job(documents.path, regions))
     assert note.endswith("set evaluation.maxMetrics to 236")
     assert notes(load_job(documents.path, [*regions, "evaluation.maxMetrics=236"])) == []
+
+
+def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+
+    network = start(tmp_path).plan.model.network
+
+    assert (network.name, network.pretrained) == ("ResNetUNet", None)
+    assert "training starts from random weights" in capsys.readouterr().out

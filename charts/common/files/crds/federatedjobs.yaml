@@ -95,7 +95,7 @@ spec:
                     properties:
                       name:
                         type: string
-                        description: 'Class of monai.networks.nets. Default: "SegResNet"'
+                        description: 'Class of monai.networks.nets, or ResNetUNet. Default: "SegResNet"'
                         maxLength: 64
                       args:
                         type: object
@@ -103,6 +103,11 @@ spec:
                           out
                         default: {}
                         x-kubernetes-preserve-unknown-fields: true
+                      pretrained:
+                        type: string
+                        description: Public weights that the encoder of a ResNetUNet starts from
+                        enum:
+                        - timm/resnet18.a1_in1k
                   bundle:
                     type: object
                     description: A MONAI bundle with its own training
@@ -560,6 +565,14 @@ spec:
                     description: Steps at the start of each round in which the learning rate rises
                     minimum: 0
                     maximum: 10000
+                  largestComponent:
+                    type: array
+                    description: Regions that are always one piece; the model keeps only their largest connected component
+                      if that improves the sites' validation Dice
+                    maxItems: 512
+                    items:
+                      type: string
+                      pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
                 default: {}
               rounds:
                 type: object
@@ -1227,7 +1240,9 @@ spec:
             ? !has(self.spec.model.network.name) || self.spec.model.network.name == oldSelf.spec.model.network.name : !has(self.spec.model.auto)
             && (has(self.spec.model.network.name) ? self.spec.model.network.name == "SegResNet" : oldSelf.spec.model.network.name
             == "SegResNet")) && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args) && (!has(self.spec.model.network.args)
-            || self.spec.model.network.args == oldSelf.spec.model.network.args)))) && (has(self.spec.model.bundle) == has(oldSelf.spec.model.bundle)
+            || self.spec.model.network.args == oldSelf.spec.model.network.args)) && (has(self.spec.model.network.pretrained)
+            == has(oldSelf.spec.model.network.pretrained) && (!has(self.spec.model.network.pretrained) || self.spec.model.network.pretrained
+            == oldSelf.spec.model.network.pretrained)))) && (has(self.spec.model.bundle) == has(oldSelf.spec.model.bundle)
             && (!has(self.spec.model.bundle) || self.spec.model.bundle == oldSelf.spec.model.bundle)) && (has(self.spec.model.script)
             == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script == oldSelf.spec.model.script))
             && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial) || self.spec.model.initial
@@ -1333,10 +1348,12 @@ spec:
             (has(self.spec.training.foregroundFraction) == has(oldSelf.spec.training.foregroundFraction) && (!has(self.spec.training.foregroundFraction)
             || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps)
             == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
-            == oldSelf.spec.training.warmupSteps)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
-            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
-            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
-            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
+            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))))
+            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
+            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
+            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
+            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline

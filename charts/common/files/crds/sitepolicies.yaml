@@ -930,6 +930,14 @@ spec:
                                     description: Cases that contain it; left out if they are too few to share
                                     minimum: 0
                                     maximum: 10000000
+                                  onePiece:
+                                    type: boolean
+                                    description: Whether it is one connected piece in every case that contains it
+                                  thickness:
+                                    type: number
+                                    description: Median length of a straight line through it, in millimetres
+                                    minimum: 0
+                                    exclusiveMinimum: true
                             overlapping:
                               type: boolean
                               description: Whether a voxel can have several labels

@@ -18,7 +18,7 @@ from fedward_imaging.io.grids import Grid
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
 from fedward_imaging.segmentation.prediction.plausibility import unlike_training
-from fedward_imaging.segmentation.specification import check_settings, volume_patch
+from fedward_imaging.segmentation.specification import check_settings, needs_volumes
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.plan import LabelValue, Plan
@@ -131,7 +131,7 @@ class Predictor:
         training = self._plan.training
         if shape[2] > 1 and len(training.patch) == 2:
             raise UnsuitableScanError("it is a 3D volume, but the model is for 2D images; save each slice as a file")
-        if shape[2] == 1 and volume_patch(self._plan)[2] > 1:
+        if shape[2] == 1 and needs_volumes(self._plan):
             raise UnsuitableScanError("it is a 2D image, but the model is for 3D volumes; give the whole volume")
         extent = spacing * shape[: len(spacing)]
         if training.spacing and np.prod(extent / training.spacing) > _MOST_VOXELS:

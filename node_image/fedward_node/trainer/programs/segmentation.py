@@ -1,4 +1,4 @@
-"""The built-in training program: segment labelled volumes with a network of MONAI's."""
+"""The built-in training program: segment labelled volumes and pictures."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol.plan import Plan, seed_of
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 with without_optional_packages():
+    from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, load_cases
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict
-    from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network
+    from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network, initialise
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train
     from fedward_imaging.segmentation.transforms import Examples
     from fedward_imaging.segmentation.validation import compare, evaluate, score_cases
     from fedward_imaging.training.checkpoint import Checkpoint
+    from fedward_imaging.training.layers import repair_variances
 
 __all__ = [
     "Checkpoint",
@@ -58,6 +61,7 @@ def main() -> None:
     torch.manual_seed(seed_of(plan.seed, "initial model"))
     network = build_network(plan)
     if not job.folders:
+        initialise(network, plan)
         fedward.connect(network)
     cases = load_cases(job.folders, plan, threads, job.state, is_external=plan.is_external(job.site))
     federation = fedward.connect(
@@ -68,23 +72,32 @@ def main() -> None:
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
     for task in federation:
         task.load(network)
+        repair_variances(network)
         if task.tests:
             task.submit_test(score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)
         if task.evaluates and metrics is None:
-            metrics = score_cases(network, cases.validation, cases.names[VALIDATION], plan, task)
+            ballot = Ballot(plan)
+            metrics = score_cases(network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
-                checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json())
+                checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json(), votes=ballot.votes())
         if task.trains and not task.stopped:
             train(network, cases.training, plan, task, checkpoint, private)
+            _cast_votes(network, plan, checkpoint.state.get("votes"))
         if not task.stopped:
             steps = checkpoint.state.get("steps", 0)
             loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
             privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss, **privacy_loss)
+
+
+def _cast_votes(network: torch.nn.Module, plan: Plan, votes: list[float] | None) -> None:
+    """Put the site's votes on post-processing into the model. Without an evaluation, those received stay."""
+    if votes and plan.model.may_change(LARGEST_COMPONENT_VOTES):
+        network.get_buffer(LARGEST_COMPONENT_VOTES).copy_(torch.tensor(votes))
 
 
 def _saved_metrics(checkpoint: Checkpoint) -> dict[str, Any] | None:

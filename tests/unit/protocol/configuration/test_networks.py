@@ -11,17 +11,19 @@ pytestmark = pytest.mark.torch
 
 
 def forward_flops(plan):
-    """Run MONAI's network on the patch without computing, check its output, and count its arithmetic."""
+    """Run the network on the patch without computing, check its output, and count its arithmetic."""
     import torch
     from monai.networks import nets
     from torch.utils.flop_counter import FlopCounterMode
+
+    from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 
     patch = plan.training.patch
     channels = len(plan.data.modalities)
     outputs = len(plan.data.regions)
     network = plan.model.network
     with torch.device("cpu" if network.name == "SwinUNETR" else "meta"):
-        architecture = getattr(nets, network.name)
+        architecture = ResNetUNet if network.name == "ResNetUNet" else getattr(nets, network.name)
         built = architecture(spatial_dims=len(patch), in_channels=channels, out_channels=outputs, **network.args)
     with FlopCounterMode(display=False) as counter:
         assert built.to("meta")(torch.empty(1, channels, *patch, device="meta")).shape == (1, outputs, *patch)
@@ -89,8 +91,8 @@ def test_a_given_network_gets_a_patch_that_it_accepts(name, args):
 
 
 def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data():
-    def flops(*sites):
-        plan = plan_for(*sites, effort="quick")
+    def flops(*sites, network="DynUNet"):
+        plan = plan_for(*sites, effort="quick", model={"network": {"name": network}})
         training = plan.training
         epochs = [math.ceil(0.8 * each.cases / training.batch_size) for each in sites]
         steps = sum(training.local_steps or training.local_epochs * epoch for epoch in epochs)
@@ -105,3 +107,5 @@ def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data()
     for each in large:
         assert 0.4 < flops(each, each) / reference < 1.5
     assert flops(site((16, 16, 16), cases=6)) < reference / 20
+    slices = [flops(each, each, network="ResNetUNet") for each in large]
+    assert max(slices) < 1.5 * min(slices)

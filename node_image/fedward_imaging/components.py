@@ -1,0 +1,24 @@
+"""The connected components of a mask. Voxels that touch at a corner are connected, as in MONAI."""
+
+from __future__ import annotations
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import ndimage
+
+from fedward_imaging.boxes import bounding_box
+
+
+def components(mask: NDArray[np.bool_]) -> tuple[NDArray[np.int32], NDArray[np.intp]]:
+    """Return a map of the components, numbered from 1, and the number of voxels in each."""
+    numbered, _ = ndimage.label(mask, np.ones((3,) * mask.ndim))
+    return numbered, np.bincount(numbered.ravel())[1:]
+
+
+def largest_component(mask: NDArray[np.bool_]) -> NDArray[np.bool_]:
+    """Return a mask without its smaller components."""
+    largest = np.zeros_like(mask)
+    if box := bounding_box(mask):
+        numbered, sizes = components(mask[box])
+        largest[box] = numbered == 1 + sizes.argmax()
+    return largest

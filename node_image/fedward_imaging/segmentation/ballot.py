@@ -1,0 +1,31 @@
+"""A site's vote on the post-processing of `fedward_imaging.segmentation.postprocessing`."""
+
+from __future__ import annotations
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.components import largest_component
+from fedward_protocol.plan import Plan
+
+_VOTE = 0.1
+"""It is large enough to pass a filter that shares only large changes, and adds little to the norm of an update."""
+
+
+class Ballot:
+    """Collects how the rule changes the Dice of a site's validation cases. Only the sign of the sum leaves."""
+
+    def __init__(self, plan: Plan) -> None:
+        self.gains = dict.fromkeys(plan.training.largest_component or (), 0.0)
+
+    def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
+        """Compare one region of a case with and without the rule, within the voxels whose truth is known."""
+        self.gains[region] += _dice(truth, largest_component(found) & known) - _dice(truth, found & known)
+
+    def votes(self) -> list[float]:
+        """Return the site's vote on each region; it abstains where the rule changes nothing."""
+        return [_VOTE * float(np.sign(gain)) for gain in self.gains.values()]
+
+
+def _dice(truth: NDArray[np.bool_], found: NDArray[np.bool_]) -> float:
+    return 2 * np.count_nonzero(truth & found) / max(1, np.count_nonzero(truth) + np.count_nonzero(found))

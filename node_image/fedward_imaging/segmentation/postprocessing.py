@@ -1,0 +1,25 @@
+"""Keep only the largest component of a region where validation shows a gain, as nnU-Net does.
+
+At each evaluation a site votes for or against the rule. The votes are a tensor of the model, which the hub averages
+like a running mean. So every file of weights carries its own decision, and the scores of a model, `fedward predict`
+and the bundle cannot disagree. This module needs neither torch nor SciPy, so that the hub can write model cards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedward_protocol.plan import Plan
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, TensorFile
+
+
+def chosen_regions(plan: Plan, votes: Sequence[float]) -> list[str]:
+    """Return the regions of `training.largestComponent` for which the sites' weighted votes are in favour."""
+    return [region for region, vote in zip(plan.training.largest_component or (), votes, strict=True) if vote > 0]
+
+
+def regions_chosen_in(weights: Path, plan: Plan) -> list[str]:
+    """Return the regions of which the model in a safetensors file keeps only the largest component."""
+    count = len(plan.training.largest_component or ())
+    return chosen_regions(plan, TensorFile(weights).read(LARGEST_COMPONENT_VOTES, 0, count).tolist()) if count else []

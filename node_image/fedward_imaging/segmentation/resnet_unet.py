@@ -1,0 +1,89 @@
+"""A 2D U-Net whose encoder is a ResNet-18, for pictures and for the slices of volumes.
+
+A delivered bundle contains a copy of this file, so it imports only PyTorch and MONAI.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import torch
+from monai.networks.nets.resnet import ResNet
+from torch import nn
+from torch.nn.functional import interpolate
+
+_SIZE_MULTIPLE = 16
+
+
+class ResNetUNet(nn.Module):
+    """The first three stages of ResNet-18 (He et al., 2016), and a light decoder.
+
+    The encoder's tensors have the names of torchvision and timm.
+
+    Args:
+        spatial_dims: 2 for pictures, 3 for volumes.
+        in_channels: of an image.
+        out_channels: logits of a voxel.
+        slice_axis: of a volume; the slices along it are segmented one by one.
+    """
+
+    def __init__(self, spatial_dims: int, in_channels: int, out_channels: int, slice_axis: int = 2) -> None:
+        super().__init__()
+        if spatial_dims not in (2, 3) or slice_axis not in (0, 1, 2):
+            raise ValueError("spatial_dims must be 2 or 3, and slice_axis 0, 1 or 2")
+        self.slice_axis = slice_axis if spatial_dims == 3 else None
+        self.encoder = ResNet(
+            "basic",
+            layers=[2, 2, 2, 1],
+            block_inplanes=[64, 128, 256, 1],
+            spatial_dims=2,
+            n_input_channels=in_channels,
+            conv1_t_stride=2,
+            feed_forward=False,
+            bias_downsample=False,
+        )
+        # The last stage has three quarters of the parameters, all of which would travel in each round.
+        del self.encoder.layer4
+        self.decoder = nn.ModuleList(_block(*widths) for widths in ((256 + 128, 64), (64 + 64, 32), (32 + 64, 16)))
+        self.head = nn.Conv2d(16, out_channels, kernel_size=1)
+
+    def load_encoder(self, weights: Mapping[str, torch.Tensor]) -> None:
+        """Copy the weights of a ResNet-18 for RGB pictures.
+
+        With another number of channels, each gets an equal share of the response to a grey picture.
+        """
+        own = self.encoder.state_dict()
+        found = {name: weights[name] for name, each in own.items() if each.is_floating_point()}
+        channels = own["conv1.weight"].shape[1]
+        if channels != 3:
+            grey = found["conv1.weight"].sum(dim=1, keepdim=True)
+            found["conv1.weight"] = grey.repeat(1, channels, 1, 1) / channels
+        self.encoder.load_state_dict(own | found)
+
+    def forward(self, images: torch.Tensor) -> torch.Tensor:
+        """Return the logits (batch, out_channels, *size) of images (batch, in_channels, *size)."""
+        if self.slice_axis is None:
+            return self._segment(images)
+        slices = images.movedim(2 + self.slice_axis, 1)
+        logits = self._segment(slices.flatten(0, 1))
+        return logits.reshape(*slices.shape[:2], *logits.shape[1:]).movedim(1, 2 + self.slice_axis)
+
+    def _segment(self, pictures: torch.Tensor) -> torch.Tensor:
+        if any(length % _SIZE_MULTIPLE for length in pictures.shape[2:]):
+            raise ValueError(f"the sides of a slice must be multiples of {_SIZE_MULTIPLE}")
+        encoder = self.encoder
+        # Convolutions are faster with the channels last, and keep the layout of their input.
+        pictures = pictures.permute(0, 2, 3, 1).contiguous().permute(0, 3, 1, 2)
+        half = encoder.act(encoder.bn1(encoder.conv1(pictures)))
+        quarter = encoder.layer1(encoder.maxpool(half))
+        eighth = encoder.layer2(quarter)
+        features = encoder.layer3(eighth)
+        for block, skipped in zip(self.decoder, (eighth, quarter, half), strict=True):
+            features = block(torch.cat([interpolate(features, scale_factor=2.0), skipped], dim=1))
+        logits: torch.Tensor = interpolate(self.head(features), scale_factor=2.0, mode="bilinear")
+        return logits.contiguous()
+
+
+def _block(in_channels: int, out_channels: int) -> nn.Module:
+    convolution = nn.Conv2d(in_channels, out_channels, kernel_size=3, padding=1, bias=False)
+    return nn.Sequential(convolution, nn.GroupNorm(4, out_channels), nn.ReLU(inplace=True))

@@ -1,0 +1,35 @@
+"""Choose the regions of which a model may keep only the largest component."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.datasets.label_values import matching_labels
+
+_FEWEST_CASES = 30
+"""If none of so many cases has a second piece, fewer than a tenth of all have one, with 95 % confidence."""
+
+
+def choose_postprocessing(draft: Draft, pool: Pool) -> None:
+    """Choose `training.largestComponent`. The sites' validation cases decide later whether the model applies it."""
+    # The votes come from validation patients, whom ε does not cover, and a job that does not train has none.
+    if draft.has_noise or draft.has_sites_of_0_2 or draft.get("rounds.count") == 0:
+        return
+    regions = draft.get("data.regions") or {}
+    if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:
+        reason = "one piece in every case of every site; smaller pieces are dropped if validation shows a gain"
+        draft.choose("training.largestComponent", single, reason)
+
+
+def _is_always_one_piece(names: Sequence[str], pool: Pool) -> bool:
+    cases = 0
+    for site in pool.sites.values():
+        wanted = matching_labels(names, {label.name for label in site.labels})
+        labels = [label for label in site.labels if label.name in wanted and label.drawn and label.cases != 0]
+        # Two labels of one piece each need not touch.
+        if len(labels) > 1 or not all(label.one_piece for label in labels):
+            return False
+        cases += sum(label.cases or 0 for label in labels)
+    return cases >= _FEWEST_CASES

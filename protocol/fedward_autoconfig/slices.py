@@ -1,0 +1,133 @@
+"""Choose a pretrained 2D network for pictures and for volumes of thick slices, with its spacing, patch and batch."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
+from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, feature_capacity
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.topology import Size
+from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.pretrained import RESNET_18
+
+_THICK_SLICES = 2
+"""Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
+_MULTIPLE = 16
+"""The network halves a slice four times."""
+_SMALLEST_SIDE = 4 * _MULTIPLE
+_CROP_PIXELS = {"quick": 128**2, "full": 512**2}
+_LONGEST_SIDE = 2048
+_FEWEST_PIXELS_ACROSS = 8
+"""Resampling leaves a label at least this thick."""
+_MOST_CROPS_PER_SLICE = 8
+"""Thin labels keep a finer spacing only up to this size of a slice, so that a crop has enough context."""
+_BATCH_SIZE = 8
+_FEATURES_PER_PIXEL = 210
+_WORK_PER_PIXEL = 12_600
+_WORK_PER_OUTPUT = 150
+"""Both are in the unit of `Topology.work`: the wide convolutions of a ResNet use a CPU better than a narrow U-Net's."""
+
+
+def uses_slices(draft: Draft, pool: Pool) -> bool:
+    """Return whether the job trains a ResNetUNet: because it names one, or because that suits its data and effort."""
+    if draft.get("model.network") is not None:
+        return bool(draft.get("model.network.name") == RESNET_UNET)
+    # These were chosen with a DynUNet in mind, or name its tensors.
+    given = ("training.patch", "training.spacing", "model.initial", "model.local", "model.trainable")
+    if any(draft.get(field) not in (None, []) for field in given):
+        return False
+    # Batch normalisation mixes patients, and noise on millions of parameters would erase the pretraining.
+    if not draft.is_quick or draft.has_noise or draft.has_sites_of_0_2:
+        return False
+    across = _slice_axis(draft, pool)
+    plane = _plane(pool, across)
+    shape = pool.shape(pool.spacing)
+    is_thick = across is None or all(pool.spacing[across] >= _THICK_SLICES * pool.spacing[axis] for axis in plane)
+    return is_thick and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+
+
+def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> Geometry:
+    """Choose `model.network`, `training.spacing`, `training.patch` and `training.batchSize` of a ResNetUNet."""
+    check_dimensions(draft, pool)
+    across = _slice_axis(draft, pool)
+    plane = _plane(pool, across)
+    _choose_network(draft, pool, across)
+
+    spacing = draft.choose("training.spacing", *_spacing(draft, pool, plane))
+    shape = pool.shape(spacing)
+    reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
+    patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
+    if any(patch[axis] % _MULTIPLE for axis in plane):
+        raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
+
+    pixels = math.prod(patch)
+    fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (_FEATURES_PER_PIXEL + outputs)))
+    if not fitting and draft.get("training.batchSize") is None:
+        raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
+    reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
+    batch_size = draft.choose("training.batchSize", min(_BATCH_SIZE, fitting), reason)
+    return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL + _WORK_PER_OUTPUT * outputs))
+
+
+def _slice_axis(draft: Draft, pool: Pool) -> int | None:
+    """Return the axis along which a volume is sliced: the job's, or the coarsest, and of equal ones the last."""
+    if pool.dimensions == 2:
+        return None
+    given = draft.get("model.network.args.slice_axis")
+    if given is not None and (type(given) is not int or given not in range(3)):
+        raise ConfigurationError("model.network.args.slice_axis must be 0, 1 or 2")
+    patch = list(draft.get("training.patch") or ())
+    if given is None and patch.count(1) == 1:
+        return patch.index(1)
+    return max(range(3), key=lambda axis: (pool.spacing[axis], axis)) if given is None else given
+
+
+def _plane(pool: Pool, across: int | None) -> list[int]:
+    return [axis for axis in range(pool.dimensions) if axis != across]
+
+
+def _choose_network(draft: Draft, pool: Pool, across: int | None) -> None:
+    is_given = draft.get("model.network") is not None
+    reason = "a U-Net on a ResNet-18 learns most from pictures in a short training"
+    if across is not None:
+        ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
+        reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
+    draft.choose("model.network.name", RESNET_UNET, reason)
+    if across is not None:
+        draft.choose("model.network.args.slice_axis", across, "the axis with the largest spacing")
+    if draft.has_pretrained and not is_given:
+        reason = f"the encoder starts from {RESNET_18.credit()}, which few cases and steps cannot replace"
+        draft.choose("model.network.pretrained", RESNET_18.name, reason)
+
+
+def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float], str]:
+    """Return a spacing at which a crop shows a whole slice, unless a thin label needs a finer one."""
+    spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
+    reason = f"the median of {pool.cases} cases"
+    area = math.prod(pool.extent[axis] for axis in plane)
+    step = math.sqrt(area / _CROP_PIXELS[draft.effort])
+    aim = "a crop shows a whole slice"
+    thicknesses = [label.thickness for site in pool.sites.values() for label in site.labels if label.thickness]
+    if thicknesses and min(thicknesses) / _FEWEST_PIXELS_ACROSS < step:
+        step = max(min(thicknesses) / _FEWEST_PIXELS_ACROSS, step / math.sqrt(_MOST_CROPS_PER_SLICE))
+        aim = "a crop has enough context, and the thinnest label stays visible"
+    # A smaller gain is not worth the blur.
+    if draft.is_quick and step > 1.2 * min(spacing[axis] for axis in plane):
+        reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
+        for axis in plane:
+            spacing[axis] = min(max(spacing[axis], float(f"{step:.3g}")), COARSEST_SPACING)
+    if pool.dimensions == 3:
+        reason += "; each scan keeps its own slices"
+    return spacing, reason
+
+
+def _patch(draft: Draft, shape: Size, plane: Sequence[int]) -> Size:
+    """Return the median slice in multiples that the network accepts, cut on its longer side until it is affordable."""
+    patch = [1] * len(shape)
+    for axis in plane:
+        patch[axis] = min(max(2, round(shape[axis] / _MULTIPLE)) * _MULTIPLE, _LONGEST_SIDE)
+    while math.prod(patch) > 1.15 * _CROP_PIXELS[draft.effort]:
+        patch[max(plane, key=lambda axis: patch[axis])] -= _MULTIPLE
+    return tuple(patch)

@@ -1,0 +1,39 @@
+"""The public weights that a built-in network can start from."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class PretrainedWeights:
+    """A safetensors file on the Hugging Face Hub. A name in a plan always means the same bytes.
+
+    Attributes:
+        name: its repository.
+        revision: the commit that has the file.
+        sha256: of the file.
+        licence: as an SPDX identifier.
+        origin: who trained the weights, and on what.
+    """
+
+    name: str
+    revision: str
+    sha256: str
+    licence: str
+    origin: str
+
+    def credit(self) -> str:
+        """Return name, origin and licence for a plan or a model card."""
+        return f"{self.name} ({self.origin}; {self.licence})"
+
+
+RESNET_18 = PretrainedWeights(
+    name="timm/resnet18.a1_in1k",
+    revision="491b427b45c94c7fb0e78b5474cc919aff584bbf",
+    sha256="80c49dee3da4822c009c5a7fe591e9223c5a2cfcf95a4067ca4dfb5a7b89c612",
+    licence="Apache-2.0",
+    origin="trained on ImageNet by Wightman et al.",
+)
+
+PRETRAINED = {each.name: each for each in (RESNET_18,)}

@@ -1,0 +1,97 @@
+"""Pretrained weights, and training a part of a network."""
+
+import numpy as np
+import pytest
+from tests.unit.imaging.segmentation.factories import two_organs, write_dataset
+from tests.unit.node.trainer import brats_folders as folders
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_imaging.training.pretrained import VARIABLE, copy_weights, find_weights
+from fedward_protocol.pretrained import RESNET_18
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import read_tensors, write_tensors
+
+pytestmark = pytest.mark.torch
+
+
+@pytest.fixture(scope="module")
+def published():
+    try:
+        return find_weights(RESNET_18)
+    except RefusedError as refused:
+        pytest.skip(f"needs pretrained weights: {refused.detail}")
+
+
+def resnet_plan(channels=("MR",), pretrained=None, trainable=None, **training):
+    return folders.a_plan(
+        model={"network": {"name": "ResNetUNet", "pretrained": pretrained}, "trainable": trainable},
+        data={"dataset": "organs", "modalities": channels, "regions": {"liver": ["liver"], "spleen": ["spleen"]}},
+        training={"patch": [32, 32, 1], "localSteps": 2, "batchSize": 2} | training,
+    )
+
+
+@pytest.mark.parametrize("channels", [1, 3, 4])
+def test_the_encoder_computes_what_torchvisions_resnet_does(published, channels, tmp_path):
+    import torch
+    from safetensors.torch import load_file
+    from torchvision.models import resnet18
+
+    from fedward_imaging.segmentation.networks import load_network
+
+    plan = resnet_plan([f"c{number}" for number in range(channels)], RESNET_18.name)
+    network = load_network(plan, agent.create_model(plan, tmp_path))
+    reference = resnet18().eval()
+    reference.load_state_dict(load_file(published))
+    features = []
+    for layer in (network.encoder.layer3, reference.layer3):
+        layer.register_forward_hook(lambda _layer, _input, output: features.append(output.detach()))
+    grey = torch.randn(1, 1, 32, 32, generator=torch.Generator().manual_seed(0))
+
+    network(grey.repeat(1, channels, 1, 1)[..., None])
+    reference(grey.repeat(1, 3, 1, 1))
+
+    assert features[0].abs().max() > 0
+    torch.testing.assert_close(*features, atol=1e-3, rtol=1e-3)
+
+
+def test_a_folder_replaces_the_download_and_its_file_is_checked(published, tmp_path, monkeypatch):
+    copy_weights(tmp_path)
+    monkeypatch.setenv(VARIABLE, str(tmp_path))
+    copy = find_weights(RESNET_18)
+    assert copy.is_relative_to(tmp_path)
+
+    copy.write_bytes(b"other")
+    with pytest.raises(RefusedError, match="SHA-256 differs"):
+        find_weights(RESNET_18)
+    copy.unlink()
+    with pytest.raises(RefusedError, match=f"set {VARIABLE}"):
+        agent.create_model(resnet_plan(pretrained=RESNET_18.name), tmp_path)
+
+
+@pytest.mark.parametrize("privacy", [None, {"noiseMultiplier": 1}])
+def test_only_trainable_tensors_change_also_with_batch_normalisation(privacy, tmp_path):
+    plan = resnet_plan(trainable=["decoder.*", "head.*"], differentialPrivacy=privacy)
+    first = agent.create_model(plan, tmp_path)
+
+    agent.run(plan, write_dataset(tmp_path / "data", two_organs()), first, tmp_path / "s", [{"evaluates": False}])
+
+    before, after = read_tensors(first), read_tensors(tmp_path / "s/1.safetensors")
+    changed = {name.split(".")[0] for name in before if not np.array_equal(before[name], after[name])}
+    assert changed == {"decoder", "head"}
+
+
+def test_differential_privacy_refuses_an_encoder_that_would_learn_statistics(tmp_path):
+    with pytest.raises(RefusedError, match=r"BatchNorm2d .* leave the layer out of model\.trainable"):
+        agent.create_model(resnet_plan(differentialPrivacy={"noiseMultiplier": 1}), tmp_path)
+
+
+def test_a_variance_that_noise_made_negative_does_not_end_the_job(tmp_path):
+    plan = resnet_plan()
+    weights = read_tensors(agent.create_model(plan, tmp_path))
+    weights["encoder.bn1.running_var"][0] = -0.01
+    write_tensors(tmp_path / "noisy", weights)
+
+    data = write_dataset(tmp_path / "data", two_organs())
+    *_, evaluated = agent.run(plan, data, tmp_path / "noisy", tmp_path / "s", [{"trains": False}])
+
+    assert evaluated["metrics"]["dice"][1] == 1

@@ -1,0 +1,125 @@
+"""When a pretrained 2D network and post-processing are chosen, and that a site of version 0.2 gets neither."""
+
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from tests import releases
+from tests.unit.protocol.configuration.factories import job_spec, named, plan_for, site
+
+from fedward_autoconfig import ConfigurationError
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import configured, resolve
+from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
+from fedward_protocol.datasets.statistics import LabelStatistics
+
+
+def lesion(name="lesion", value=1, **changes):
+    return LabelStatistics(**{"name": name, "value": value, "cases": 40, "one_piece": True, "thickness": 40} | changes)
+
+
+THICK = site((256, 256, 24), (0.9, 0.9, 5), labels=[lesion()])
+PICTURES = site((600, 400), labels=[lesion(thickness=90)])
+
+
+def quick(*sites, **given):
+    return plan_for(*sites, effort="quick", **given)
+
+
+@pytest.mark.parametrize(
+    ("data", "axis"),
+    [(PICTURES, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
+)
+def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(data, axis):
+    plan = quick(data, data)
+    network = plan.model.network
+    assert (network.name, network.pretrained) == ("ResNetUNet", "timm/resnet18.a1_in1k")
+    assert network.args.get("slice_axis") == axis
+    coverage = np.multiply(plan.training.patch, plan.training.spacing) / data.extent
+    assert all(share == pytest.approx(1, abs=0.1) for index, share in enumerate(coverage) if index != axis)
+    assert axis is None or plan.training.patch[axis] == 1
+
+
+@pytest.mark.parametrize(
+    ("data", "given"),
+    [
+        (site((240, 240, 155)), {}),
+        (site((40, 40, 10), (1, 1, 5)), {}),
+        (THICK, {"training": {"patch": [64, 64, 16]}}),
+        (THICK, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
+        (THICK, {"privacy": {"filters": [{"name": "svt"}]}}),
+        (THICK, {"model": {"network": {"name": "DynUNet"}}}),
+    ],
+)
+def test_thin_slices_small_scans_noise_and_the_users_settings_keep_the_dynunet(data, given):
+    assert quick(data, **given).model.network.name == "DynUNet"
+
+
+def test_a_thin_label_keeps_a_finer_spacing():
+    vessels = site((600, 400), labels=[lesion(thickness=12)])
+    assert quick(vessels).training.spacing == (1.5, 1.5)
+    assert min(quick(PICTURES).training.spacing) > 3
+
+
+def test_a_given_resnet_gets_a_patch_and_only_the_weights_that_the_job_names():
+    plan = plan_for(site((240, 240, 155)), model={"network": {"name": "ResNetUNet"}})
+    assert (plan.training.patch, plan.model.network.pretrained) == ((240, 240, 1), None)
+    with pytest.raises(ConfigurationError, match="multiple of 16"):
+        quick(PICTURES, model={"network": {"name": "ResNetUNet"}}, training={"patch": [100, 96]})
+
+
+@pytest.mark.parametrize(
+    ("labels", "expected"),
+    [
+        ([lesion(), lesion(cases=3)], ("lesion",)),
+        ([lesion(), lesion(cases=0, one_piece=None)], ("lesion",)),
+        ([lesion(), lesion(one_piece=False)], None),
+        ([lesion(), lesion(cases=None, one_piece=None)], None),
+        ([lesion(cases=9), lesion(cases=9)], None),
+    ],
+)
+def test_smaller_pieces_may_be_dropped_only_if_many_labels_show_that_there_are_none(labels, expected):
+    assert quick(*(site(labels=[label]) for label in labels)).training.largest_component == expected
+
+
+def test_a_region_of_two_labels_keeps_its_pieces():
+    kidneys = site(labels=[lesion("left"), lesion("right", 2)])
+    plan = quick(kidneys, data={"regions": {"both": ["left", "right"], "one": ["left"]}})
+    assert plan.training.largest_component == ("one",)
+
+
+@pytest.mark.parametrize("data", [THICK, PICTURES, site((512, 512, 300), cases=900)])
+def test_a_run_evaluates_at_least_five_trained_models(data):
+    plan = quick(data, data)
+    assert plan.rounds.count // plan.evaluation.every >= 5
+
+
+def hubs_plan(versions, **given):
+    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
+    spec = job_spec([THICK, THICK], **given)
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+    job, _ = configured(FederatedJob.model_validate(document), named([THICK, THICK]), has_gpu=False, versions=versions)
+    return resolve(job, {"north": {}, "south": {}}, None, "example.org")
+
+
+def test_version_0_2_reads_todays_statistics_and_the_plan_for_its_sites():
+    code = """
+import sys
+from fedward_protocol.inspection import pack_statistics, unpack_statistics
+from fedward_protocol.plan import Plan
+print(Plan.parse(sys.argv[1].encode()).model.network.name, pack_statistics(unpack_statistics(sys.argv[2])))
+"""
+    arguments = [hubs_plan(["0.3.0", "0.2.0"]).canonical().decode(), pack_statistics(THICK)]
+    environment = releases.environment("e22cf7d8")
+    network, packed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=environment).split()
+
+    assert network == b"DynUNet"
+    assert unpack_statistics(packed.decode()).labels == (lesion(one_piece=None, thickness=None),)
+    assert unpack_statistics(pack_statistics(THICK)) == THICK
+
+
+def test_the_hub_chooses_newer_settings_only_if_it_can_tell_that_every_trainer_has_them():
+    assert hubs_plan(["0.3.0", "0.10.1"]).model.network.name == "ResNetUNet"
+    assert hubs_plan(["0.3.0", ""]).model.network.name == "DynUNet"
+    assert hubs_plan(["0.3.0"], image="registry.example.org/own:1").training.largest_component is None
