@@ -11,13 +11,13 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from fedward.exchange import DivergedError
+from fedward.initial import load_initial
 from fedward.job_file import VARIABLE, Job, job
-from fedward.models import Arrays, Model, arrays_of, check_first, check_tied, load_into
+from fedward.models import Arrays, Model, arrays_of, check_first, check_tied
 from fedward.splits import Split, T, divide, identifiers, is_external
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.tensor_roles import write_roles
-from fedward.weights import read_weights, without_wrapper
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import write_tensors
 
@@ -41,21 +41,23 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
     """
     current = job()
     if current.initial is not None:
-        write_tensors(current.initial, _first_model(model, current))
-        write_roles(model)
+        first, left_out = _first_model(model, current)
+        write_tensors(current.initial, first)
+        write_roles(model, left_out)
         sys.exit(0)
     if current.socket is None:
-        return _Alone(current, _first_model(model, current), training_cases, validation_cases, skipped_cases)
+        first, _ = _first_model(model, current)
+        return _Alone(current, first, training_cases, validation_cases, skipped_cases)
     return Federation(current, training_cases, validation_cases, skipped_cases)
 
 
-def _first_model(model: Model, current: Job) -> Arrays:
-    if current.weights is not None:
-        load_into(model, without_wrapper(read_weights(current.weights), arrays_of(model)))
+def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
+    """Return the first model, and the tensors that it did not take from `model.initial`."""
+    left_out = load_initial(model, current.weights, current.plan) if current.weights else []
     first = arrays_of(model)
     check_first(first, current.plan["model"]["local"], current.plan["model"].get("trainable", ()))
     check_tied(model, current.plan["model"]["local"])
-    return first
+    return first, left_out
 
 
 class Federation:

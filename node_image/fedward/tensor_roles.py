@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,13 +15,16 @@ VARIABLE = "FEDWARD_TENSOR_ROLES"
 """Environment variable that names the file to write."""
 
 
-def write_roles(model: Model) -> None:
-    """Write the names of parameters without gradients, and all names of a tensor but its first, if that is wanted."""
+def write_roles(model: Model, left_out: Sequence[str] = ()) -> None:
+    """Write the names of parameters without gradients, and all names of a tensor but its first, if that is wanted.
+
+    `left_out` are the tensors that were not taken from `model.initial`.
+    """
     if VARIABLE not in os.environ:
         return
     # A module with its own named_parameters(), or a tensor without storage, must not fail the job.
     with suppress(TypeError, RuntimeError):
-        write_file(Path(os.environ[VARIABLE]), json.dumps(_roles(model)))
+        write_file(Path(os.environ[VARIABLE]), json.dumps(_roles(model) | {"leftOut": list(left_out)}))
 
 
 def _roles(model: Model) -> dict[str, list[str]]:

@@ -23,17 +23,22 @@ Shares = dict[str, float]
 
 @dataclass(frozen=True, slots=True)
 class FirstModel:
-    """A job's tensors, those without gradients, and those that are another name of an earlier one."""
+    """A job's tensors, those without gradients, and those that are another name of an earlier one.
+
+    `left_out` are those that were not taken from `model.initial`.
+    """
 
     layout: Layout
     frozen: frozenset[str] = frozenset()
     tied: frozenset[str] = frozenset()
+    left_out: tuple[str, ...] = ()
 
     @classmethod
     def read(cls, model: Path, roles: Path) -> FirstModel:
         """Read what the training program wrote."""
         names = json.loads(roles.read_text()) if roles.exists() else {}
-        return cls(Layout.read(model), frozenset(names.get("frozen", ())), frozenset(names.get("tied", ())))
+        frozen, tied = (frozenset(names.get(role, ())) for role in ("frozen", "tied"))
+        return cls(Layout.read(model), frozen, tied, tuple(names.get("leftOut", ())))
 
 
 def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> dict[str, str]:

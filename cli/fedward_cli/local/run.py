@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from fedward.initial import describe_left_out
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile
@@ -243,20 +244,22 @@ class _Run:
                 self.view.say(f"no first model was created; the end of the log:\n{self.folder.tail('initialise')}")
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
-        problems += tuple(self._frozen_tensor_problems())
+        problems += tuple(self._first_model_problems())
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
 
-    def _frozen_tensor_problems(self) -> Iterator[Problem]:
-        """Yield a warning if noise changes tensors that the program has frozen."""
+    def _first_model_problems(self) -> Iterator[Problem]:
+        """Yield a warning if noise changes tensors that the program has frozen, or `model.initial` did not fit."""
         if not (self.folder.initial.exists() and self.folder.tensor_roles.exists()):
             return
         model = FirstModel.read(self.folder.initial, self.folder.tensor_roles)
         required = {site: policy.spec.privacy.required_filters for site, policy in self.job.policies.items()}
         if warning := noise_warning(self.attempt.plan, model, required):
             yield Problem(reason="FrozenTensorsChanged", detail=warning)
+        if model.left_out:
+            yield Problem(reason="InitialTensorsLeftOut", detail=describe_left_out(model.left_out))
 
     async def _watch_disk(self) -> None:
         """Report a full disk: the round stalls, and the processes may not even be able to log that."""
@@ -295,7 +298,7 @@ class _Run:
                 observer.result()  # raises if the records cannot be written
             if initialise and _has_failed(initialise):
                 return self._failure("initialise")
-            for problem in self._frozen_tensor_problems() if initialise in ended else ():
+            for problem in self._first_model_problems() if initialise in ended else ():
                 self.view.say(f"warning: {problem.detail}")
             if self._count_sites(tasks) < plan.rounds.quorum:
                 await asyncio.wait({aggregator}, timeout=_GRACE_S)  # it may notice the same

@@ -6,15 +6,16 @@ import pytest
 import fedward
 from fedward.client import VARIABLE, Job
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tensors import read_tensors
+from fedward_protocol.tensors import read_tensors, write_tensors
 
 
 @pytest.fixture
 def connect(tmp_path, monkeypatch):
     """Return a function that creates the first model of a job with these tensors that stay local."""
 
-    def create(model, *local, weights=None):
-        job = Job({"model": {"local": local}}, "", (), tmp_path, initial=tmp_path / "first", weights=weights)
+    def create(model, *local, weights=None, rounds=1, **settings):
+        plan = {"model": {"local": local, **settings}, "rounds": {"count": rounds}}
+        job = Job(plan, "", (), tmp_path, initial=tmp_path / "first", weights=weights)
         job.write(tmp_path / "job.json")
         fedward.job.cache_clear()
         fedward.connect(model)
@@ -57,3 +58,31 @@ def test_weights_in_another_format_are_refused_with_a_remedy(connect, tmp_path):
     np.savez(tmp_path / "weights.npz", w=np.ones(2))
     with pytest.raises(RefusedError, match="save_file"):
         connect({"w": np.ones(2, "f4")}, weights=tmp_path / "weights.npz")
+
+
+def layers(value, channels=1, width=16, classes=2):
+    shapes = {"stem": (width, channels, 3, 3), "body": (width, width, 3, 3), "head": (classes, width, 1, 1)}
+    return {name: np.full(shape, value, "f4") for name, shape in shapes.items()}
+
+
+def test_weights_with_other_inputs_and_outputs_are_taken_without_those_layers(connect, tmp_path, capsys):
+    write_tensors(tmp_path / "weights", layers(7, channels=3, classes=5))
+    with pytest.raises(SystemExit):
+        connect(layers(1), weights=tmp_path / "weights")
+    first = read_tensors(tmp_path / "first")
+    assert {name: values.mean() for name, values in first.items()} == {"stem": 1, "body": 7, "head": 1}
+    assert "other numbers of channels in stem, head" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("other", "job", "message"),
+    [
+        ({"width": 8}, {}, r"body is \(16, 16, 3, 3\)"),
+        ({"classes": 5}, {"rounds": 0}, "this job does not train"),
+        ({"classes": 5}, {"trainable": ["body"]}, "head is .* add it to model.trainable"),
+    ],
+)
+def test_another_network_or_a_layer_that_would_stay_random_is_refused(connect, tmp_path, other, job, message):
+    write_tensors(tmp_path / "weights", layers(7, **other))
+    with pytest.raises(RefusedError, match=message):
+        connect(layers(1), weights=tmp_path / "weights", **job)

@@ -1,0 +1,76 @@
+"""Start a model from the weights of `model.initial`, also from those of another task."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from fedward.models import Arrays, Model, arrays_of, load_into
+from fedward.weights import read_weights, without_wrapper
+from fedward_protocol import plan as plans
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
+
+_MOST_LEFT_OUT = 0.25
+"""Share of a model's values in its input and output layers. Weights that differ in more are of another network."""
+
+
+def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]:
+    """Copy a file's weights into a model, and return the tensors that keep their own values.
+
+    Those are the tensors of an input or output layer with another number of channels.
+
+    Raises:
+        RefusedError: the weights are those of another network, or a tensor that is left out would not be trained.
+    """
+    own = arrays_of(model)
+    votes = own.pop(LARGEST_COMPONENT_VOTES, None)
+    found = read_weights(path)
+    found_votes = found.pop(LARGEST_COMPONENT_VOTES, None)
+    found = without_wrapper(found, own)
+    left_out = _other_channels(own, found)
+    if left_out:
+        _check_trained(left_out, own, found, plan)
+        sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
+    weights = found | {name: own[name] for name in left_out}
+    if votes is not None:
+        keeps_votes = found_votes is not None and found_votes.shape == votes.shape and not left_out
+        weights[LARGEST_COMPONENT_VOTES] = found_votes if found_votes is not None and keeps_votes else votes
+    elif found_votes is not None and found_votes.max() > 0 and not plan["rounds"]["count"]:
+        detail = "model.initial keeps only the largest component of a region; copy training.largestComponent from "
+        raise RefusedError(Reason.TRAINING_FAILED, f"{detail}the job that trained it")
+    load_into(model, weights)
+    return left_out
+
+
+def describe_left_out(names: Sequence[str]) -> str:
+    """Return the warning about tensors that were not taken from `model.initial`."""
+    return f"model.initial has other numbers of channels in {', '.join(names)}, which start from new values"
+
+
+def _other_channels(own: Arrays, found: Arrays) -> list[str]:
+    """Return the tensors that differ only in their channels; none if the networks differ in more than that."""
+    if own.keys() != found.keys():
+        return []
+    names = [name for name in own if own[name].shape != found[name].shape]
+    for name in names:
+        if own[name].ndim != found[name].ndim or own[name].shape[2:] != found[name].shape[2:]:
+            return []
+    is_little = sum(own[name].size for name in names) <= _MOST_LEFT_OUT * sum(each.size for each in own.values())
+    return names if is_little else []
+
+
+def _check_trained(left_out: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> None:
+    """Refuse new values that no training would replace."""
+    settings = plans.Model.model_validate(plan["model"])
+    for name in left_out:
+        if not plan["rounds"]["count"]:
+            remedy = "this job does not train, so give it the channels and outputs of the job that did"
+        elif not settings.may_change(name):
+            remedy = "add it to model.trainable"
+        else:
+            continue
+        detail = f"{name} is {own[name].shape} in the model and {found[name].shape} in model.initial; {remedy}"
+        raise RefusedError(Reason.TRAINING_FAILED, detail)
