@@ -77,7 +77,7 @@ def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Call
     from fedward_imaging.training.pretrained import find_weights
 
     weights = PRETRAINED[network.pretrained]
-    say(f"fetching the pretrained weights {weights.credit()}")
+    say(f"looking for the pretrained weights {weights.credit()}")
     try:
         find_weights(weights)
     except RefusedError as refused:

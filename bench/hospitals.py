@@ -1,0 +1,173 @@
+"""The experiment of Li et al. (2019) with real institutions: together, pooled, each alone and each left out.
+
+`python -m bench hospitals DIR [OUT [ARMS]]` takes a folder with one data set for each hospital, in nnU-Net's layout.
+ARMS are shell patterns such as `federated,alone-*`. Run it again to resume. OUT (out/hospitals by default) gets the
+runs and `table.md`.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any
+
+import nibabel
+import numpy as np
+from PIL import Image
+from scipy import stats
+
+from bench import Row
+from bench.accuracy import FEDWARD, cpu_seconds
+from bench.paper import SHARING, read_plan
+from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets.dataset import case_patients, divide
+from fedward_imaging.datasets.layouts import find_cases
+from fedward_protocol.plan import Data
+
+TEST_SHARE = 0.25
+FEDERATED = "federated"
+DATA = Data(dataset="data")
+
+Scores = dict[str, dict[str, float]]
+"""The mean Dice of each test patient, by hospital."""
+
+
+@dataclass(frozen=True)
+class Arm:
+    """One training.
+
+    Attributes:
+        sites: the data folder of each.
+        keeps_epochs: whether it uses each case as often as the federation does; otherwise it has the automatic budget.
+    """
+
+    sites: Mapping[str, Path]
+    keeps_epochs: bool = False
+    settings: Mapping[str, Any] = field(default_factory=dict)
+
+
+def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*") -> Iterator[Row]:
+    hospitals = sorted(path.parent for path in Path(source).glob("*/dataset.json")) if source else []
+    if len(hospitals) < 2:
+        sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
+    folder = Path(out).resolve()
+    sites = {each.name: hold_out_test_patients(each, folder / "data" / each.name) for each in hospitals}
+    results: dict[str, dict[str, Any]] = {}
+    for name, arm in arms(sites, folder).items():
+        is_wanted = name == FEDERATED or any(fnmatchcase(name, pattern) for pattern in wanted.split(","))
+        if is_wanted or (folder / f"{name}.json").exists():
+            results[name] = result_of(name, arm, folder, sites)
+            write_table(results, folder / "table.md")
+            yield Row(f"Dice: {name}", mean(results[name]["dice"]))
+            yield Row("its CPU time", results[name]["seconds"] / 60, "min")
+    if "pooled" in results:
+        ratio = mean(results[FEDERATED]["dice"]) / mean(results["pooled"]["dice"])
+        yield Row("federated to pooled", ratio, "x", 0.98, at_least=True)
+
+
+def hold_out_test_patients(source: Path, folder: Path) -> Path:
+    """Return the folder of a hospital's other patients; its test patients are beside it in `test`."""
+    if not folder.exists():
+        split_dataset(source, folder, sites=1, test=TEST_SHARE)
+    return folder / "north"
+
+
+def arms(sites: Mapping[str, Path], folder: Path) -> dict[str, Arm]:
+    found = {FEDERATED: Arm(sites), "pooled": Arm({"pooled": pool(sites, folder / "pooled-data")})}
+    found |= {f"alone-{name}": Arm({name: path}, keeps_epochs=True) for name, path in sites.items()}
+    found[SHARING.name] = Arm(sites, settings=SHARING.settings)
+    for absent in sites:
+        others = {name: path for name, path in sites.items() if name != absent}
+        found[f"without-{absent}"] = Arm(others, keeps_epochs=True)
+    return found
+
+
+def pool(sites: Mapping[str, Path], folder: Path) -> Path:
+    """Copy the hospitals' cases into one data set, which trains and validates on the same cases as they do."""
+    if folder.exists():
+        return folder
+    patients: dict[str, str] = {}
+    split: dict[str, list[str]] = {"training": [], "validation": []}
+    with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
+        pooled = Path(scratch, "pooled")
+        for name, site in sites.items():
+            for file in site.glob("*Tr/*"):
+                (pooled / file.parent.name).mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(file, pooled / file.parent.name / f"{name}-{file.name}")
+            found = find_cases(site)
+            parts = divide(site, found.cases, DATA, seed=0)
+            for case, patient, part in zip(found.cases, case_patients(found, DATA), parts, strict=True):
+                patients[f"{name}-{case.name}"] = f"{name}-{patient}"
+                split[part].append(f"{name}-{case.name}")
+            declared = json.loads((site / "dataset.json").read_bytes())
+        document = {key: declared[key] for key in ("channel_names", "labels")} | {"patients": patients}
+        (pooled / "dataset.json").write_text(json.dumps(document))
+        (pooled / "split.json").write_text(json.dumps(split))
+        pooled.rename(folder)
+    return folder
+
+
+def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> dict[str, Any]:
+    """Train and predict the test patients of all hospitals, or return what an earlier call stored."""
+    run = folder / name
+    stored = folder / f"{name}.json"
+    if not stored.exists():
+        settings = dict(arm.settings)
+        if arm.keeps_epochs:
+            plan = read_plan(folder / FEDERATED)
+            steps = plan.training.local_steps
+            settings["rounds.count"] = plan.rounds.count
+            settings["training.localSteps" if steps else "training.localEpochs"] = steps or plan.training.local_epochs
+        options = [f"--site={site}={path}" for site, path in arm.sites.items()]
+        options += [f"--set={key}={json.dumps(value)}" for key, value in settings.items()]
+        seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", run)
+        dice = {
+            site: score(run, path.with_name("test"), folder / "found" / name / site) for site, path in sites.items()
+        }
+        stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
+    return json.loads(stored.read_text())
+
+
+def score(run: Path, test: Path, out: Path) -> dict[str, float]:
+    """Return each patient's mean Dice over cases and labels, from the files that `fedward predict` writes."""
+    cpu_seconds(*FEDWARD, "predict", run, test / "imagesTr", "--out", out, "--overwrite")
+    found = find_cases(test)
+    scores: dict[str, list[float]] = {}
+    for case, patient in zip(found.cases, case_patients(found, DATA), strict=True):
+        truth, predicted = read(case.label.path), read(out / case.label.path.name)
+        for value in np.union1d(truth[truth > 0], predicted[predicted > 0]):
+            both = np.sum((truth == value) & (predicted == value))
+            scores.setdefault(patient, []).append(2 * both / (np.sum(truth == value) + np.sum(predicted == value)))
+    return {patient: float(np.mean(values)) for patient, values in scores.items()}
+
+
+def read(path: Path) -> np.ndarray:
+    return np.array(Image.open(path)) if path.suffix == ".png" else np.asanyarray(nibabel.load(path).dataobj)
+
+
+def mean(scores: Scores) -> float:
+    return float(np.mean([dice for site in scores.values() for dice in site.values()]))
+
+
+def write_table(results: Mapping[str, Mapping[str, Any]], path: Path) -> None:
+    """Write Markdown. A hospital that trains alone or is left out is compared on its own test patients."""
+    reference: Scores = results[FEDERATED]["dice"]
+    titles = ["training", "CPU minutes", "all", *(f"{site} ({len(own)})" for site, own in reference.items())]
+    lines = [f"| {' | '.join(titles)} | minus federated (95 % interval) |", "|---" * (len(titles) + 1) + "|"]
+    for name, result in results.items():
+        scores: Scores = result["dice"]
+        kind, _, site = name.partition("-")
+        compared = [site] if kind in ("alone", "without") else list(reference)
+        pairs = [dice - reference[each][who] for each in compared for who, dice in scores[each].items()]
+        low, high = stats.ttest_1samp(pairs, 0).confidence_interval() if any(pairs) else (0, 0)
+        difference = f"{np.mean(pairs):+.3f} ({low:+.3f} to {high:+.3f})" if name != FEDERATED else ""
+        means = [mean(scores), *(mean({each: own}) for each, own in scores.items())]
+        cells = [name, f"{result['seconds'] / 60:.0f}", *(f"{each:.3f}" for each in means), difference]
+        lines.append(f"| {' | '.join(cells)} |")
+    path.write_text("\n".join(lines) + "\n", encoding="utf-8")
