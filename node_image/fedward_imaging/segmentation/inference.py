@@ -24,7 +24,7 @@ from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
-from fedward_imaging.segmentation.resampling import resample, source_box
+from fedward_imaging.segmentation.resampling import cut, resample, source_box
 from fedward_imaging.segmentation.specification import is_softmax, output_names, volume_patch
 from fedward_imaging.training.device import half_precision
 from fedward_protocol.plan import Plan
@@ -161,7 +161,7 @@ def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan
     size = max(1, _BATCH_VOXELS // math.prod(patch))
     for start in range(0, len(windows), size):
         batch = windows[start : start + size]
-        found = _logits(network, torch.stack([_cut(image, window) for window, _ in batch]), plan)
+        found = _logits(network, torch.stack([cut(image, window) for window, _ in batch]), plan)
         for index, (window, common) in enumerate(batch):
             in_window = relative(common, window)
             in_tile = relative(common, tile)
@@ -169,15 +169,6 @@ def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan
             total[in_tile] += weight[in_window]
         del found  # before the next batch's are allocated
     return logits.div_(total)
-
-
-def _cut(image: torch.Tensor, window: Box) -> torch.Tensor:
-    """Return a window of an image, with zeros beyond its edges."""
-    inside = intersection(window, whole(image.shape[1:]))
-    assert inside is not None
-    values = image.new_zeros((len(image), *shape_of(window)))
-    values[:, *relative(inside, window)] = image[:, *inside]
-    return values
 
 
 def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.boxes import Box, shape_of
+from fedward_imaging.boxes import Box, intersection, relative, shape_of, whole
 
 _DECIMALS = 4
 """Of voxel indices; what differs less is a rounding error of the affines."""
@@ -29,6 +29,15 @@ def source_box(box: Box, matrix: NDArray[np.float64], shape: Sequence[int]) -> B
     lows = np.clip(np.floor(mapped.min(axis=0)), 0, last)
     highs = np.clip(np.ceil(mapped.max(axis=0)), 0, last)
     return tuple(slice(int(low), int(high) + 1) for low, high in zip(lows, highs, strict=True))
+
+
+def cut(image: torch.Tensor, window: Box) -> torch.Tensor:
+    """Return a window of an image, with zeros beyond its edges."""
+    inside = intersection(window, whole(image.shape[1:]))
+    assert inside is not None
+    values = image.new_zeros((len(image), *shape_of(window)))
+    values[:, *relative(inside, window)] = image[:, *inside]
+    return values
 
 
 def resample(

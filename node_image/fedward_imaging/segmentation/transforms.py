@@ -15,7 +15,7 @@ from scipy.spatial.transform import Rotation
 from fedward_autoconfig.sides import sided_axes
 from fedward_imaging.boxes import whole
 from fedward_imaging.segmentation.cases import INSIDE, Item
-from fedward_imaging.segmentation.resampling import resample, source_box
+from fedward_imaging.segmentation.resampling import cut, resample, source_box
 from fedward_protocol.plan import Augmentation, Plan
 
 _KEYS = ("image", "label")
@@ -125,11 +125,15 @@ class _RandomCrop(transforms.Randomizable):
         self._foreground_fraction = foreground_fraction
 
     def __call__(self, case: dict[str, Any]) -> list[dict[str, torch.Tensor]]:
-        middle = (self._patch - 1) / 2
         matrix = np.eye(4)
         if self.R.random() < self._changes.probability:
             matrix[:3, :3] = self._turn(np.array(case["spacing"]))
-        matrix[:3, 3] = self._corner(case) + middle - matrix[:3, :3] @ middle
+        corner = self._corner(case)
+        if np.allclose(matrix, np.eye(4), rtol=0, atol=1e-7):
+            window = tuple(map(slice, corner.tolist(), (corner + self._patch).tolist()))
+            return [{key: cut(case[key], window) for key in _KEYS}]
+        middle = (self._patch - 1) / 2
+        matrix[:3, 3] = corner + middle - matrix[:3, :3] @ middle
         box = whole(self._patch.tolist())
         source = source_box(box, matrix, case["image"].shape[1:])
         image = resample(case["image"][:, *source], source, box, matrix, "bilinear", "zeros")
