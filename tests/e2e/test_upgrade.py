@@ -18,7 +18,8 @@ from tests import releases
 
 pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 
-RELEASE, OLD = "6f818f8", "0.1.0"
+OLD = os.environ.get("FEDWARD_UPGRADE_FROM", "0.2.0")
+RELEASE = releases.VERSIONS[OLD]
 NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 SITES = ("north", "west")
 AT_SITE = ("operator", "gateway", "trainer")

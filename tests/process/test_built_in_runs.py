@@ -59,6 +59,12 @@ def begin_and_finish(release, out, *arguments):
     return [(each["region"], each["value"]) for each in json.loads((out / "labels.json").read_text())]
 
 
+def test_an_automatic_run_that_e22cf7d8_began_is_finished(tmp_path):
+    site = write_site(tmp_path / "north")
+    labels = begin_and_finish("e22cf7d8", tmp_path / "out", site, f"--rounds={ROUNDS}", "--set=training.localSteps=4")
+    assert dict(labels) == LABELS
+
+
 def test_a_run_without_a_source_that_6f818f8_began_is_finished(tmp_path):
     site = write_site(tmp_path / "north")
     labels = begin_and_finish("6f818f8", tmp_path / "out", site, *(f"--set={each}" for each in SMALL))

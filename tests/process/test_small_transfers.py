@@ -31,14 +31,14 @@ ALONE = ("sites.names=[north]", "rounds.minSites=1")
 HEAD_NBYTES = 4 * HEAD
 
 
-def run_mixed(folder, old, *settings):
-    """Run a job whose `old` processes are of 6f818f8; return its last model and the updates of round 2."""
+def run_mixed(folder, old, *settings, release="6f818f8"):
+    """Run a job whose `old` processes are of a release; return its last model and the updates of round 2."""
     job = documents(folder, (*SETTINGS, *settings), PROGRAM)
     out = Folder(folder / "out")
     out.make()
     attempt = begin(out, job)
     sites = attempt.plan.sites
-    earlier = {"PYTHONPATH": releases.environment("6f818f8")["PYTHONPATH"]}
+    earlier = {"PYTHONPATH": releases.environment(release)["PYTHONPATH"]}
     with Ports() as ports, ExitStack() as stack:
 
         def start(command):
@@ -87,6 +87,13 @@ def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_pat
 def test_a_new_site_works_with_an_old_hub(tmp_path):
     model, _ = run_mixed(tmp_path, {"aggregator"}, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
     check_model(model, ["north"])
+
+
+@pytest.mark.parametrize("old", [{"aggregator"}, {"gateway-north", "trainer-north"}], ids=["hub", "site"])
+def test_version_0_2_exchanges_only_changes_with_this_one(tmp_path, old):
+    model, updates = run_mixed(tmp_path, old, *ALONE, release=releases.VERSIONS["0.2.0"])
+    check_model(model, ["north"])
+    assert updates["north"].nbytes == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
 
 
 def test_int8_takes_a_quarter_in_both_directions_as_planned(tmp_path):

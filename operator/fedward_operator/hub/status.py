@@ -125,7 +125,7 @@ def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dic
     return {name: round(means[name], 6) for name in most_important(names, score, most)}
 
 
-def _evaluated_round(progress: pb.JobStatus | pb.SiteStatus | None, before: Status) -> int | None:
+def _evaluated_round(progress: pb.JobStatus | pb.SiteStatus | None, before: Mapping[str, Any]) -> int | None:
     if progress is None:
         return before.get("evaluatedRound")
     return progress.evaluated_round if progress.HasField("evaluated_round") else None

@@ -17,9 +17,10 @@ from fedward_operator.api.policy import SitePolicySpec
 CLIP = {"name": "normClip", "maxNorm": 50}
 
 
-@pytest.mark.parametrize(("release", "folder"), [("91788e6", "operator/crds"), ("6f818f8", "charts/common/files/crds")])
+@pytest.mark.parametrize("release", releases.RELEASES)
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
-def test_every_released_field_and_value_still_exists(release, folder, kind):
+def test_every_released_field_and_value_still_exists(release, kind):
+    folder = "operator/crds" if release == "91788e6" else "charts/common/files/crds"
     released = yaml.safe_load((releases.unpacked(release) / folder / f"{kind.plural}.yaml").read_text())
     today = dict(fields(schema_of(kind)))
     for path, schema in fields(released["spec"]["versions"][0]["schema"]["openAPIV3Schema"]):
@@ -65,9 +66,10 @@ def test_the_first_examples_load():
     assert brats.plan().transport.encoding == "sparse"
 
 
+@pytest.mark.parametrize("release", releases.RELEASES[1:])
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
-def test_the_api_server_adds_no_field_that_the_previous_operator_refuses(kind):
-    file = releases.unpacked("6f818f8") / f"charts/common/files/crds/{kind.plural}.yaml"
+def test_the_api_server_adds_no_field_that_an_earlier_operator_refuses(kind, release):
+    file = releases.unpacked(release) / f"charts/common/files/crds/{kind.plural}.yaml"
     released = dict(fields(yaml.safe_load(file.read_text())["spec"]["versions"][0]["schema"]["openAPIV3Schema"]))
     defaulted = {path for path, schema in fields(schema_of(kind)) if "default" in schema}
     assert not [path for path in defaulted - released.keys() if path.rpartition(".")[0] in released]

@@ -1,0 +1,95 @@
+"""Plans and models that version 0.2.0 wrote keep their meaning."""
+
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+from tests import releases
+from tests.unit.cli.scans import write_site
+from tests.unit.cli.trained_models import predict, voxels
+
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.continuation import longer_plan
+from fedward_cli.local.numbering import is_run_of
+from fedward_cli.runs.folder import Folder, begin
+
+BEGIN = """
+import sys
+from pathlib import Path
+from fedward_cli.automatic import configure_job
+from fedward_cli.job_file import load_job
+from fedward_cli.runs.folder import Folder, begin
+
+folder = Folder(Path("out"))
+folder.make()
+job = load_job(None, sys.argv[1:], {"north": Path("north")}, spec={"model": {}, "data": {"dataset": "data"}})
+begin(folder, configure_job(job, print))
+"""
+
+DELIVER_AND_PREDICT = """
+import sys
+from pathlib import Path
+from fedward_cli.automatic import configure_job
+from fedward_cli.job_file import load_job
+from tests.unit.cli import trained_models as models
+from tests.unit.node.trainer import brats_folders, program_agent
+
+root = Path(sys.argv[1])
+brats_folders.save(root / "scans/a.nii.gz", models.draw()[0], models.AFFINE)
+automatic = load_job(None, (), {"north": root / "north"}, spec={"model": {"auto": {}}, "data": {"dataset": "data"}})
+plans = {
+    "automatic": configure_job(automatic, print).plan(),
+    "resampled": models.organ_plan(values=models.VALUES, spacing=[2, 2, 2]),
+    "cta": models.organ_plan(["CTA"], models.VALUES, activation="softmax"),
+}
+for name, plan in plans.items():
+    (root / name).mkdir()
+    model = models.deliver(root / name / "model", plan, program_agent.create_model(plan, root / name))
+    assert models.predict(model, root / "scans", "--out", root / name / "labels") == 0
+"""
+
+RELEASE = releases.VERSIONS["0.2.0"]
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["model.auto={}"],
+        ["model.network.name=UNet", "data.modalities=[CTA]", "data.regions={liver: [liver]}", "evaluation.metric=hd95"],
+    ],
+    ids=["automatic", "with settings whose defaults have changed"],
+)
+def test_the_same_command_resumes_and_continues_the_stored_plan(tmp_path, settings):
+    def job(rounds):
+        spec = {"model": {}, "data": {"dataset": "data"}}
+        given = load_job(None, [*settings, f"rounds.count={rounds}"], {"north": tmp_path / "north"}, spec=spec)
+        return configure_job(given, print, folder.out)
+
+    write_site(tmp_path / "north")
+    command = [sys.executable, "-c", BEGIN, *settings, "rounds.count=2"]
+    subprocess.run(command, env=releases.environment(RELEASE), cwd=tmp_path, check=True)
+    folder = Folder(tmp_path / "out")
+    (folder.out / "rounds.jsonl").write_text('{"round": 1, "openedAt": 0, "closedAt": 1}\n')
+    stored = folder.read_plan()
+
+    assert is_run_of(folder.out, job(2))
+    assert begin(folder, job(2)).plan.digest() == stored.digest()
+    longer = longer_plan(folder, job(3))
+    assert (longer.training, longer.evaluation) == (stored.training, stored.evaluation)
+
+
+@pytest.mark.torch
+def test_a_model_and_its_bundle_predict_the_same_voxels(tmp_path):
+    write_site(tmp_path / "north")
+    command = [sys.executable, "-c", DELIVER_AND_PREDICT, tmp_path]
+    subprocess.run(command, env=releases.environment(RELEASE), cwd=releases.unpacked(RELEASE), check=True)
+
+    for name in ("automatic", "resampled", "cta"):
+        before = voxels(tmp_path / name / "labels/a.nii.gz")
+        assert len(np.unique(before)) > 1
+        bundle = (tmp_path / name / "model/bundle").rename(tmp_path / name / "bundle")
+        for model in (tmp_path / name / "model", bundle):
+            assert predict(model, tmp_path / "scans", "--out", tmp_path / "today", "--overwrite") == 0
+            assert np.array_equal(voxels(tmp_path / "today/a.nii.gz"), before), model
