@@ -7,39 +7,86 @@ from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
-# Whole words, in lower case and without accents.
-_LEFT_RIGHT = r"""
-    l | r | lt | rt | lh | rh | lft | rgt | li | re | sx | dx | sn | sin | dex | dxt | g | d | izq | der | esq | dir
-    | [lr][va] | [lr]v(c|m|bp|myo|ot) | laa | [lr][uml]l | [lr][uml]q | [lr][aimpce]?ca | lad | lcx | [lr][si]?p[av]
-    | [lr](kidney|lung|eye|lens|parotid|femur|hip|breast|adrenal|hippocampus) | [lr]k | [lr]ag
-    | left\w* | \w*left | right\w* | \w*(?<!b)right | sinist\w+ | dext\w+ | link[se]\w* | recht[se]\w*
-    | gauches? | droite?s? | izquierd\w+ | derech\w+ | izd[oa] | dch[oa] | destr[oaie] | esquerd\w+ | direit\w+
-    | vanst\w+ | hoger | hogra | venstre | h[øo][jy]re | vasen | oikea | bal | jobb | stang\w* | drept\w* | dreapta
-    | le[vw][aeiyo]j? | pra[vw][aeiyo]j? | lijev\w+ | desn[aieo] | sol | sag | kiri | kanan | trai | phai
-    | с?лев\w* | с?прав\w* | лів\w+ | ляв\w* | д[ея]с[ен]\w+ | αριστερ\w+ | δεξι\w*
-    | \w*يسر\w* | \w*يمن\w* | \w*يسار | \w*يمين | چپ | راست | \w*שמאל\w* | \w*ימי?[ןנ]\w*
-"""
-_FRONT_BACK = r"""
-    ant | post | anter[io]\w* | poster[io]\w* | \w+(anterior|posterior) | ventral\w* | dorsal\w* | rostral\w*
-    | front | back | rear | [ap]cl | vorder\w* | hinter\w* | vorne? | hinten | avant | arriere | voor\w* | achter\w*
-    | przedn\w+ | tyln\w+ | predn\w+ | zadn\w+ | framre | bakre | arka | передн\w+ | задн\w+
-"""
-_FOOT_HEAD = r"""
-    sup | inf | superi\w+ | inferi\w+ | supero\w+ | infero\w+ | \w+(superior|inferior) | upper\w* | lower\w*
-    | top | bottom | [ck]ranial\w* | [ck]audal\w* | [lr][ul][lq] | [si]vc | ober\w* | unter\w* | oben | unten
-    | haute? | bas | basse | boven\w* | onder\w* | gorn\w+ | doln\w+ | horni | ovre | nedre | ust | alt
-    | верхн\w+ | нижн\w+
-"""
-_WORDS = [re.compile(pattern, re.VERBOSE) for pattern in (_LEFT_RIGHT, _FRONT_BACK, _FOOT_HEAD)]
+# Whole words, in lower case and without accents. A word of several languages is listed under the first.
+_LEFT_RIGHT = {
+    "abbreviations": "l r lt rt lh rh lft rgt li re sx dx sn sin dex dxt g d izq der esq dir",
+    "heart and vessels": "[lr][va] [lr]v(c|m|bp|myo|ot) laa [lr][aimpce]?ca lad lcx [lr][si]?p[av]",
+    "lung lobes and quadrants": "[lr][uml]l [lr][uml]q",
+    "paired organs": "[lr](kidney|lung|eye|lens|parotid|femur|hip|breast|adrenal|hippocampus) [lr]k [lr]ag",
+    "English": r"left\w* \w*left right\w* \w*(?<!b)right",
+    "Latin": r"sinist\w+ dext\w+",
+    "German and Dutch": r"link[se]\w* recht[se]\w*",
+    "French": "gauches? droite?s?",
+    "Spanish": r"izquierd\w+ derech\w+ izd[oa] dch[oa]",
+    "Italian": "destr[oaie]",
+    "Portuguese": r"esquerd\w+ direit\w+",
+    "Swedish": r"vanst\w+ hoger hogra",
+    "Danish and Norwegian": "venstre h[øo][jy]re",
+    "Finnish": "vasen oikea",
+    "Hungarian": "bal jobb",
+    "Romanian": r"stang\w* drept\w* dreapta",
+    "Polish, Czech and Slovak": "le[vw][aeiyo]j? pra[vw][aeiyo]j?",
+    "Croatian and Slovene": r"lijev\w+ desn[aieo]",
+    "Turkish": "sol sag",
+    "Indonesian": "kiri kanan",
+    "Vietnamese": "trai phai",
+    "Russian, Ukrainian, Bulgarian and Serbian": r"с?лев\w* с?прав\w* лів\w+ ляв\w* д[ея]с[ен]\w+",
+    "Greek": r"αριστερ\w+ δεξι\w*",
+    "Arabic": r"\w*يسر\w* \w*يمن\w* \w*يسار \w*يمين",
+    "Persian": "چپ راست",
+    "Hebrew": r"\w*שמאל\w* \w*ימי?[ןנ]\w*",
+}
+_FRONT_BACK = {
+    "abbreviations": "ant post [ap]cl",
+    "Latin and Romance languages": r"anter[io]\w* poster[io]\w* \w+(anterior|posterior) (ventral|dorsal|rostral)\w*",
+    "English": "front back rear",
+    "German": r"vorder\w* hinter\w* vorne? hinten",
+    "French": "avant arriere",
+    "Dutch": r"voor\w* achter\w*",
+    "Polish, Czech and Slovak": r"przedn\w+ tyln\w+ predn\w+ zadn\w+",
+    "Swedish": "framre bakre",
+    "Turkish": "arka",
+    "Russian": r"передн\w+ задн\w+",
+}
+_FOOT_HEAD = {
+    "abbreviations": "sup inf [lr][ul][lq] [si]vc",
+    "Latin and Romance languages": r"super[io]\w+ infer[io]\w+ \w+(superior|inferior) [ck]ranial\w* [ck]audal\w*",
+    "English": r"upper\w* lower\w* top bottom",
+    "German": r"ober\w* unter\w* oben unten",
+    "French": "haute? bas basse",
+    "Dutch": r"boven\w* onder\w*",
+    "Polish and Czech": r"gorn\w+ doln\w+ horni",
+    "Swedish": "ovre nedre",
+    "Turkish": "ust alt",
+    "Russian": r"верхн\w+ нижн\w+",
+}
 
-# Anywhere in a name, for scripts without spaces or with combining vowels. 前列腺 and 前立腺 are the prostate.
-_SIGNS = [
-    re.compile("[左右좌왼]|오른|우[측심폐신엽안]|ซ้าย|ขวา|बाय|बाएं|बाईं|दाय|दाएं|दाईं|दाहिन"),
-    re.compile("前(?![列立]腺)|[后後앞뒤]|[전후][방부엽]"),
-    re.compile("[上下]|[상하][부엽악]|위쪽|아래"),
-]
+# Anywhere in a name, for scripts without spaces or with combining vowels.
+_LEFT_RIGHT_SIGNS = {
+    "Chinese and Japanese": "左 右",
+    "Korean": "좌 왼 오른 우[측심폐신엽안]",
+    "Thai": "ซ้าย ขวา",
+    "Hindi": "बाय बाएं बाईं दाय दाएं दाईं दाहिन",
+}
+_FRONT_BACK_SIGNS = {
+    "Chinese and Japanese": "前(?![列立]腺) 后 後",  # 前列腺 and 前立腺 are the prostate
+    "Korean": "앞 뒤 [전후][방부엽]",
+}
+_FOOT_HEAD_SIGNS = {
+    "Chinese and Japanese": "上 下",
+    "Korean": "[상하][부엽악] 위쪽 아래",
+}
+
+
+def _any_of(patterns: Mapping[str, str]) -> re.Pattern[str]:
+    """Join the regular expressions of all languages, which are separated by spaces."""
+    return re.compile("|".join(pattern for language in patterns.values() for pattern in language.split()))
+
+
+_WORDS = [_any_of(axis) for axis in (_LEFT_RIGHT, _FRONT_BACK, _FOOT_HEAD)]
+_SIGNS = [_any_of(axis) for axis in (_LEFT_RIGHT_SIGNS, _FRONT_BACK_SIGNS, _FOOT_HEAD_SIGNS)]
 
 
 def sided_axes(label_names: Iterable[str]) -> frozenset[int]:

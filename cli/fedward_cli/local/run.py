@@ -59,7 +59,7 @@ COMPLETED, FAILED = 0, 3
 REFUSED = 4
 """Exit code of a trainer that cannot take part."""
 _ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED, Reason.CANCELLED)
-"""With these the aggregator dismisses sites that did nothing wrong."""
+"""The reasons with which the aggregator dismisses sites that did nothing wrong."""
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
 _DISK_POLL_S = 2.0
@@ -290,37 +290,55 @@ class _Run:
 
     async def _wait(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
         """Wait until the job has ended; return why it failed, or None if it has completed."""
-        plan, aggregator, initialise = self.attempt.plan, tasks["aggregator"], tasks.get("initialise")
+        initialise = tasks.get("initialise")
+        await self._wait_while_viable(tasks, observer)
+        if initialise and _has_failed(initialise):
+            return self._failure("initialise")
+        failure = await self._outcome(tasks, observer)
+        if failure and initialise:
+            # Without a first model the sites fail too, perhaps before the process that creates it.
+            await asyncio.wait({initialise}, timeout=_GRACE_S)
+            if _has_failed(initialise):
+                return self._failure("initialise")
+        return failure
+
+    async def _wait_while_viable(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> None:
+        """Wait until the aggregator has ended, the first model has failed, or too few sites are left."""
+        aggregator = tasks["aggregator"]
+        initialise = tasks.get("initialise")
         pending: set[asyncio.Future[Any]] = {observer, *tasks.values()}
         while not aggregator.done():
             ended, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
             if observer.done():
                 observer.result()  # raises if the records cannot be written
             if initialise and _has_failed(initialise):
-                return self._failure("initialise")
-            for problem in self._first_model_problems() if initialise in ended else ():
-                self.view.say(f"warning: {problem.detail}")
-            if self._count_sites(tasks) < plan.rounds.quorum:
-                await asyncio.wait({aggregator}, timeout=_GRACE_S)  # it may notice the same
-                break
+                return
+            if initialise in ended:
+                for problem in self._first_model_problems():
+                    self.view.say(f"warning: {problem.detail}")
+            if self._count_sites(tasks) < self.attempt.plan.rounds.quorum:
+                # The aggregator may notice the same, and its reason is then the better one.
+                await asyncio.wait({aggregator}, timeout=_GRACE_S)
+                return
+
+    async def _outcome(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
+        """Return why a job that is over has failed, or None if it has completed."""
+        plan = self.attempt.plan
+        aggregator = tasks["aggregator"]
         if not aggregator.done():
             left = self._count_sites(tasks)
             detail = f"{left} of {len(plan.training_sites)} sites are left, the quorum is {plan.rounds.quorum}"
-            failure: Problem | None = Problem(reason=Reason.QUORUM_LOST, detail=detail)
-        elif aggregator.result() in (COMPLETED, FAILED):
-            trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in plan.sites]
-            await asyncio.wait({observer, *trainers}, timeout=_GRACE_S)
-            self._count_sites(tasks)
-            status = self.history.status
-            reason, detail = status.failure.reason or "Unknown", status.failure.message
-            failure = Problem(reason=reason, detail=detail, round=status.round) if aggregator.result() else None
-        else:
-            failure = self._failure("aggregator")
-        if failure and initialise:
-            # Without a first model the sites fail too, perhaps before it does.
-            await asyncio.wait({initialise}, timeout=_GRACE_S)
-            failure = self._failure("initialise") if _has_failed(initialise) else failure
-        return failure
+            return Problem(reason=Reason.QUORUM_LOST, detail=detail)
+        if aggregator.result() not in (COMPLETED, FAILED):
+            return self._failure("aggregator")
+        # The last status and the trainers' own reasons arrive shortly after the aggregator's end.
+        trainers: list[asyncio.Future[Any]] = [tasks[f"trainer-{site}"] for site in plan.sites]
+        await asyncio.wait({observer, *trainers}, timeout=_GRACE_S)
+        self._count_sites(tasks)
+        if aggregator.result() == COMPLETED:
+            return None
+        status = self.history.status
+        return Problem(reason=status.failure.reason or "Unknown", detail=status.failure.message, round=status.round)
 
     def _count_sites(self, tasks: dict[str, _Task]) -> int:
         """Return how many sites can train, and report those that can no longer take part."""

@@ -111,6 +111,11 @@ def auc_difference(
 ) -> Moments | None:
     """Compare two models on the same cases, averaged over classes; None if no class has an AUC.
 
+    The AUC is the mean placement of the positive cases: the share of negatives below each. It is also one minus the
+    mean placement of the negative cases. DeLong's variance of a difference of AUCs is the sum, over both groups, of the
+    variance of the mean difference of placements. A patient's pseudo-value is the difference of the AUCs, plus the
+    number of patients times what the patient's cases add to those two means beyond the average case.
+
     Returns:
         The moments of one pseudo-value for each patient. Their mean is the first model's AUC minus the second's, and
         its variance is DeLong's for paired scores, with the cases of a patient summed.
@@ -121,15 +126,18 @@ def auc_difference(
     if not usable:
         return None
     present = np.unique(np.concatenate([first.patients for first, _ in usable]))
-    values = np.zeros(present[-1] + 1)
+    pseudo_values = np.zeros(present[-1] + 1)  # by the number of the patient, summed over the classes
     for first, second in usable:
-        for sign, own in ((1, first.is_positive), (-1, ~first.is_positive)):
-            one, other = (share_below(model.scores[own], model.scores[~own]) for model in (first, second))
-            gains = sign * (one - other)
-            influence = np.bincount(first.patients[own], gains - gains.mean(), len(values)) / len(gains)
-            values += gains.mean() / 2 + len(present) * influence
+        # A higher placement of a negative case lowers the AUC.
+        for sign, group in ((1, first.is_positive), (-1, ~first.is_positive)):
+            first_placements = share_below(first.scores[group], first.scores[~group])
+            second_placements = share_below(second.scores[group], second.scores[~group])
+            gains = sign * (first_placements - second_placements)
+            difference = gains.mean()  # of the AUCs; each of the two groups adds half of it
+            influence = np.bincount(first.patients[group], gains - difference, len(pseudo_values)) / len(gains)
+            pseudo_values += difference / 2 + len(present) * influence
     cases = max(len(present), *(len(first.scores) for first, _ in usable))
-    return replace(summarise(values[present] / len(usable)), cases=cases)
+    return replace(summarise(pseudo_values[present] / len(usable)), cases=cases)
 
 
 class _Side:
@@ -145,6 +153,8 @@ class _Side:
 
 
 class _Pool:
+    """The positive and the negative cases of one class at all sites."""
+
     def __init__(self, sites: Sequence[Histogram]) -> None:
         self.sites = sites
         self.positive = _Side([site.positive for site in sites])
@@ -153,6 +163,7 @@ class _Pool:
         self.directions = ((self.positive, self.negative), (self.negative, self.positive))
 
     def auc(self) -> float:
+        """Count the pairs in the right order by their bins, then replace each site's own pairs by its exact count."""
         ordered = self.positive.total @ _below(self.negative.total)
         for site, positive, negative in zip(self.sites, self.positive.sites, self.negative.sites, strict=True):
             if site.auc is not None:
@@ -161,6 +172,7 @@ class _Pool:
         return min(1.0, max(0.0, float(ordered / self.pairs)))
 
     def sampling_variance(self) -> float:
+        """Return DeLong's variance: over both groups, the variance of a case's placement by the effective cases."""
         variance = 0.0
         for own, other in self.directions:
             shares = _below(other.total) / other.cases
@@ -182,19 +194,29 @@ class _Pool:
 
 
 def _order_variance(cell: Cell, others: Floats) -> float:
-    """Return the variance of the number of pairs in which a case of this cell is above one of `others`."""
+    """Return the variance of the number of pairs in which a case of this cell is above one of `others`.
+
+    In one bin, the order is unknown. A case is equally likely to be above 0, 1, ... or all n others, and this
+    uniform distribution has the variance n (n + 2) / 12. Cases in a saturated bin are equal, so their order is known.
+
+    In several bins, a case's rank among the others rises with its bin. The cell's mean bin is known, which fixes the
+    sum of any straight line through these ranks. Two parts remain uncertain: the ranks' deviations from the
+    least-squares line, and an approximation for the order within bins. The cases of a cell count as independent.
+    """
     start, stop = _range(cell)
     overlapping = others[start:stop]
     count = float(overlapping.sum())
     if not count:
         return 0.0
     if len(overlapping) == 1:
-        return 0.0 if start - LAST_BIN in SATURATED_BINS else cell.cases * count * (count + 2) / 12
-    # The cell's mean is known, so only the deviation of the ranks from a straight line is uncertain.
+        is_saturated = start - LAST_BIN in SATURATED_BINS
+        return 0.0 if is_saturated else cell.cases * count * (count + 2) / 12
     ranks = _below(overlapping)
     offsets = np.arange(len(ranks)) - (len(ranks) - 1) / 2
-    deviations = ranks - offsets * (offsets @ ranks) / (offsets @ offsets)
-    return cell.cases * float(deviations.var() + (count + np.mean(overlapping**2)) / 12)
+    slope = (offsets @ ranks) / (offsets @ offsets)
+    between_bins = (ranks - slope * offsets).var()
+    within_bins = (count + np.mean(overlapping**2)) / 12
+    return cell.cases * float(between_bins + within_bins)
 
 
 def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
@@ -239,4 +261,5 @@ def _spread(group: Group) -> Floats:
 
 
 def _below(counts: Floats) -> Floats:
+    """Return the number of cases below each bin; those in it count half, as ties do."""
     return np.cumsum(counts) - counts / 2
