@@ -109,6 +109,16 @@ def test_more_rounds_continue_with_the_servers_momentum_and_one_history():
     assert "last model: w 4\nfedward: test: w submitted" in alone(FEDWARD_RUN="../out").stderr
 
 
+def test_an_error_selects_its_lowest_value_and_is_plotted_as_such(capsys):
+    edit('{"w": float(model["w"][0])}', '{"hd95": 1 + 5 * abs(float(model["w"][0]) - 2)}')
+    finished = run(rounds=3, settings={"evaluation.metric": "hd95"})
+    assert (weight(finished), finished.result.score, finished.result.problems) == (2, 1, ())
+    assert "HD95, lower is better" in (finished.folder / "report.html").read_text()
+    progress = capsys.readouterr().out
+    assert "hd95 6.00 after round 3" in progress
+    assert "11.0" not in progress, "the score of the untrained model"
+
+
 def test_a_program_that_reports_an_epsilon_is_not_continued():
     edit("20, metrics", "20, metrics, epsilon=8 * task.round / task.rounds, delta=1e-5")
     first = run(out="out")

@@ -14,6 +14,7 @@ from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
 from fedward_operator.hub import evaluation_rules
+from fedward_operator.hub.defaults import direction_for, training_of
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
@@ -193,7 +194,7 @@ def resolve(
         seed=spec.seed,
         model=_model(spec.model, code or {}, weights),
         data=spec.data,
-        training=spec.training,
+        training=training_of(spec),
         rounds=Rounds(
             count=rounds.count,
             patience=rounds.patience,
@@ -234,12 +235,12 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
 
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
-    """Return the job's evaluation; a built-in task has its default metric unless the job names another."""
-    if spec.evaluation.metric:
-        # A program's "val/dice" arrives as val_dice.
-        return spec.evaluation.model_copy(update={"metric": metric_name(spec.evaluation.metric)})
+    """Return the job's evaluation, with a built-in task's default metric and a well-known metric's direction."""
     task = spec.model.built_in_task
-    return spec.evaluation.model_copy(update={"metric": task.default_metric}) if task else spec.evaluation
+    default = task.default_metric if task else ""
+    # A program's "val/dice" arrives as val_dice.
+    metric = metric_name(spec.evaluation.metric) if spec.evaluation.metric else default
+    return spec.evaluation.model_copy(update={"metric": metric, "direction": direction_for(metric, spec)})
 
 
 def _select_sites(

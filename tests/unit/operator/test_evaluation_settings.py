@@ -31,6 +31,41 @@ def test_settings_that_contradict_each_other_are_explained(spec, message):
         plan_of(**spec)
 
 
+@pytest.mark.parametrize(
+    ("evaluation", "direction"),
+    [
+        ({}, "maximize"),
+        ({"metric": "hd95"}, "minimize"),
+        ({"metric": "hd95_bone_loss"}, "minimize"),
+        ({"metric": "val/loss"}, "minimize"),
+        ({"metric": "dice_bone_loss"}, "maximize"),
+        ({"metric": "kappa"}, "maximize"),
+        ({"metric": "hd95", "direction": "maximize"}, "maximize"),
+        ({"metric": "kappa", "direction": "minimize"}, "minimize"),
+    ],
+)
+def test_a_direction_that_is_left_out_is_that_of_the_metric(evaluation, direction):
+    data = {"dataset": "brats", "regions": {"bone_loss": ["lesion"]}}
+    assert plan_of(evaluation=evaluation, data=data).evaluation.direction == direction
+
+
+@pytest.mark.parametrize(
+    ("modalities", "stated"),
+    [
+        (["CT", "PET"], None),
+        (["T1", "ct1"], None),
+        (["CTA"], ["window"]),
+        (["ct", "ct_1", "PET"], ["window", "window", "nonzero"]),
+    ],
+)
+def test_a_plan_states_the_window_of_ct_channels_that_earlier_releases_would_scale_like_mri(modalities, stated):
+    data = {"dataset": "brats", "modalities": modalities}
+    scaling = plan_of(data=data).training.normalization
+    assert (scaling and [each.method for each in scaling]) == stated
+    own = {"normalization": [{"method": "zscore"}] * len(modalities)}
+    assert {each.method for each in plan_of(data=data, training=own).training.normalization} == {"zscore"}
+
+
 def test_an_external_site_is_outside_the_quorum_and_the_rules_for_training():
     data = {"dataset": "brats", "testFraction": 0.2, "regions": {f"organ{n}": [f"organ{n}"] for n in range(40)}}
     plan = plan_of(evaluation=EXTERNAL | {"trainAlone": True, "maxMetrics": 83}, data=data)
