@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import platform
 import shlex
 import sys
 from collections.abc import Container
@@ -13,6 +14,7 @@ from urllib.parse import unquote, urlsplit
 from fedward_cli.errors import InputError
 
 _IMAGING = ("numpy", "nibabel", "scipy", "PIL", "nrrd", "SimpleITK", "tifffile")
+_OF_UNIX = ("fcntl", "resource", "pwd", "grp", "termios")
 _MODULES = {
     "cli": ("typer", "rich", "ruamel", "yaml", "jinja2", "tensorboard", "prometheus_client", "zstandard", *_IMAGING),
     "dicom": ("pydicom", "jpeg_ls", "dicomweb_client"),
@@ -30,16 +32,29 @@ def require(extra: str, purpose: str, only: Container[str] | None = None) -> Non
     """
     for module in _MODULES[extra]:
         if (only is None or module in only) and find_spec(module) is None:
-            raise InputError(f"{purpose} needs {module}; install it with: {install_command(extra)}")
+            raise InputError(f"{purpose} needs {module}; {_remedy(extra)}")
 
 
 def explain_missing(error: ModuleNotFoundError) -> str | None:
     """Return the remedy for a failed import; None if no extra provides the module."""
     module = (error.name or "").partition(".")[0]
+    if module in _OF_UNIX:
+        return "this command needs Linux or macOS; on Windows, install Fedward in WSL"
     for extra, modules in _MODULES.items():
         if module in modules:
-            return f"this command needs {module}; install it with: {install_command(extra)}"
+            return f"this command needs {module}; {_remedy(extra)}"
     return None
+
+
+def _remedy(extra: str) -> str:
+    if extra == "node" and _is_mac_without_torch():
+        return "on a Mac, PyTorch needs Apple silicon, a Python for arm64, and macOS 14 or newer"
+    return f"install it with: {install_command(extra)}"
+
+
+def _is_mac_without_torch() -> bool:
+    release, _, machine = platform.mac_ver()
+    return bool(release) and (machine != "arm64" or int(release.partition(".")[0]) < 14)
 
 
 def install_command(extra: str) -> str:

@@ -65,6 +65,25 @@ def test_a_missing_extra_gives_one_line_before_anything_starts(installed, words,
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.parametrize(
+    ("system", "words", "remedy"),
+    [
+        ("sys.modules['fcntl'] = None", "predict model scans --out labels", "install Fedward in WSL"),
+        ("sys.modules['fcntl'] = None", "run --site north=.", "install Fedward in WSL"),
+        ("platform.mac_ver = lambda: ('14.5', (), 'x86_64')", "run --site north=.", "needs Apple silicon"),
+        ("platform.mac_ver = lambda: ('13.6', (), 'arm64')", "run --site north=.", "macOS 14 or newer"),
+    ],
+)
+def test_an_unsupported_system_gets_one_line(system, words, remedy, tmp_path):
+    without_torch = "sys.modules['torch'] = None" if "mac" in system else ""
+    code = f"import platform, sys\n{system}\n{without_torch}\n{FEDWARD[-1]}"
+    done = subprocess.run([FEDWARD[0], "-c", code, *words.split()], cwd=tmp_path, capture_output=True, text=True)
+
+    (line,) = done.stderr.splitlines()
+    assert remedy in line
+    assert done.returncode == 2
+
+
 @pytest.mark.torch
 def test_cli_and_node_create_a_model(fedward, tmp_path):
     assert "not checked" not in fedward("cli,node", "plan", write_site(tmp_path / "north")).stderr
