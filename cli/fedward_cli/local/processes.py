@@ -177,7 +177,7 @@ class Supervisor:
     """Keeps processes running, each in its own process group, and leaves none behind.
 
     Args:
-        max_restarts: of each process.
+        max_restarts: how often each process may be started again.
         on_crash: called with each unexpected end.
         stop_grace_s: from SIGTERM to SIGKILL.
     """

@@ -14,7 +14,7 @@ STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")
 _GROUPS = {"dice": "Dice, 0 to 1, higher is better", "hd95": "HD95 in mm, lower is better"}
 """The headings with which `columns` was released; the report no longer has that table."""
 _HEADINGS = {"": "mean", "wt": "WT", "tc": "TC", "et": "ET", "et_present": "ET*"}
-"""Of the regions of BraTS, in the order of the columns."""
+"""The headings of the regions of BraTS, in the order of the columns."""
 _MAX_OTHER_METRICS = 6
 _MAX_TROUBLES = 12
 

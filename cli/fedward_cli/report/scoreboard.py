@@ -24,7 +24,7 @@ class SplitScores:
     """The scores of one split.
 
     Attributes:
-        metrics: as sites name them, the most relevant first.
+        metrics: their names as sites report them, the most relevant first.
         main: metric and label that select the model, or else the most relevant metric.
     """
 

@@ -20,7 +20,7 @@ class BaselineRun(Record):
     sites: dict[str, Metrics]
     seconds: Duration = 0.0
     round: Number | None = None
-    """Of the model that was selected. Releases before 0.3.0 selected none, and scored the last round."""
+    """The round of the selected model. Releases before 0.3.0 selected none, and scored the last round."""
 
 
 class Baselines(Record):

@@ -16,7 +16,7 @@ from fedward_protocol.scores.known_metrics import split_name as split_name
 from fedward_protocol.scores.overall import mean_of_sites, mean_over_cases
 
 OF_SITES = name_of_mean(AUC).removeprefix(AUC)
-"""Ends the name of a mean of AUCs."""
+"""The suffix of the name of a mean of AUCs."""
 
 BRATS_LABELS = tuple(brats.LABELS)
 
@@ -34,7 +34,7 @@ class Mean(Record):
 
 
 Metrics = dict[str, Mean]
-"""By name: dice, dice_wt, hd95_wt, or whatever the training program reports."""
+"""A site's means by name: dice, dice_wt, hd95_wt, or whatever the training program reports."""
 
 
 def shown_metric(chosen: str, found: Iterable[str]) -> str:

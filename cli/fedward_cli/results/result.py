@@ -89,7 +89,7 @@ class Segmentation(Record):
     """Whether these are the regions of BraTS, scored by its convention."""
     dimensions: Literal[2, 3] = 3
     surface_tolerance: Amount = 1.0
-    """Of surface Dice, in millimetres."""
+    """The tolerance of surface Dice, in millimetres."""
 
 
 class Result(Record):
@@ -119,7 +119,7 @@ class Result(Record):
     direction: Direction = "maximize"
     model: ModelRecord | None = None
     metrics: dict[str, Value] = {}
-    """Of the delivered model on the validation cases: means over sites; `auc` is pooled if there are histograms."""
+    """The delivered model's validation metrics as means over sites; `auc` is pooled if there are histograms."""
     sites: tuple[SiteResult, ...] = ()
     nbytes_up: Count = 0
     nbytes_down: Count = 0
@@ -127,7 +127,7 @@ class Result(Record):
     failure: Problem | None = None
     problems: tuple[Problem, ...] = ()
     scores: tuple[Score, ...] = ()
-    """Of the delivered model, once the run has ended; see `scores_of`."""
+    """The scores of the delivered model, once the run has ended; see `scores_of`."""
     roc: tuple[RocCurve, ...] = ()
     score: Value | None = None
     """The overall score of the delivered model in `metric`: the mean over the validation cases, or the pooled AUC."""

@@ -53,12 +53,12 @@ class RoundRecord(Record):
     site: Name
     samples: Count = 0
     weight: Amount = 0.0
-    """Share in the aggregate, 0 to 1."""
+    """The update's share in the aggregate, 0 to 1."""
     metrics: Metrics = {}
-    """On the site's validation cases, of the model of `evaluated_round`."""
+    """The metrics of the model of `evaluated_round` on the site's validation cases."""
     evaluated_round: Number = 0
     pooled_auc: Amount | None = None
-    """Of that model over the sites that had reported by then; the model's last line covers all."""
+    """That model's AUC over the sites that had reported by then; the model's last line covers all."""
     train_loss: Value | None = None
     steps: Count = 0
     nbytes_up: Count = 0
@@ -78,12 +78,12 @@ class ClosedRound(Record):
 
     round: Number
     sites: tuple[Name, ...] = ()
-    """Those whose updates were counted."""
+    """The sites whose updates were counted."""
     missing: tuple[Name, ...] = ()
     opened_at: UnixTime
     closed_at: UnixTime
     wait_seconds: Duration = 0.0
-    """From the first update to the last."""
+    """The time from the first update to the last."""
     aggregate_seconds: Duration = 0.0
 
 

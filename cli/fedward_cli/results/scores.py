@@ -8,7 +8,7 @@ from fedward_cli.results.records import Amount, Count, Record, Value
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
-"""In the order in which they are shown."""
+"""The splits in the order in which they are shown."""
 
 Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain"]
 
@@ -18,7 +18,7 @@ class Score(Record):
 
     split: Split
     site: str = ""
-    """Empty for all sites of the split together."""
+    """The site's name; empty for all sites of the split together."""
     metric: str
     label: str = ""
     """A region or class; empty for all."""

@@ -18,7 +18,7 @@ class SiteProgress:
         reason, message: why it is in this state.
         value: the job's metric on this site's validation cases.
         stage, fraction: what the trainer is doing; known for local runs only.
-        evaluated_round: of the model that `value` is of; None if it is unknown.
+        evaluated_round: the round of the model that `value` is of; None if it is unknown.
     """
 
     name: str
@@ -42,7 +42,7 @@ class Progress:
         outcome: how the job ended; None while it runs.
         started: when this attempt started, in ISO 8601.
         label: the name of `value` for people, if not `metric`; that of a mean of AUCs ends in `_mean_of_sites`.
-        evaluated_round: of the model that `value` is of; 0 is the initial one, and None unknown.
+        evaluated_round: the round of the model that `value` is of; 0 is the initial one, and None unknown.
     """
 
     name: str

@@ -24,7 +24,7 @@ _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow"
 _STAGES = {"fetch": "Fetching", "evaluate": "Evaluating", "submit": "Submitting", "wait": "Waiting"}
 """What a site does that takes part in a round, unless it trains."""
 _OTHER_LINES = 6
-"""Beside the rows of the sites: bar and tally, which may both wrap, the heading and the cursor."""
+"""The lines beside the sites' rows: bar and tally, which may both wrap, the heading and the cursor."""
 
 
 class View:

@@ -14,7 +14,7 @@ from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Millimetres, Name, 
 from fedward_protocol.scores.known_metrics import Direction
 
 MOST_METRICS = 64
-"""In one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
+"""The most metrics in one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
 
 AUC = "auc"
 """The metric that the hub computes from the sites' histograms."""

@@ -21,8 +21,8 @@ class Metric:
     """What is known about a metric.
 
     Attributes:
-        name: as sites report it.
-        label: as the literature writes it.
+        name: the name under which sites report it.
+        label: its name in the literature.
         direction: whether a higher or a lower value is better.
         limits: the lowest and the highest possible value; None if programs use several scales, such as per cent.
         unit: empty for a pure number.

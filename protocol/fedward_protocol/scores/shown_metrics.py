@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from fedward_protocol.scores.known_metrics import known_metric
 
 IN_A_STATUS = 4096
-"""Of all sites together. With the longest names, they take less than half of what etcd allows for an object."""
+"""The most metrics of all sites in a job's status. With the longest names, they take half of an object in etcd."""
 IN_A_SCRAPE = 16_384
-"""Of all sites together. Above the chart's sampleLimit of 30,000, Prometheus would discard the whole scrape."""
+"""The most metrics of all sites in a scrape. Prometheus discards one above the chart's sampleLimit of 30,000."""
 
 
 def most_important(names: Iterable[str], score: str, most: int) -> list[str]:

@@ -17,9 +17,9 @@ class Summaries:
     """What intervals and a pooled AUC need beyond means.
 
     Attributes:
-        moments: by metric.
-        histograms: by class; an empty one was withheld.
-        gains: by metric, of the delivered model minus the model that the site trained alone.
+        moments: the sums of each metric.
+        histograms: the histogram of each class; an empty one was withheld.
+        gains: each metric's sums for the delivered model minus the model that the site trained alone.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)

@@ -17,7 +17,7 @@ from fedward_protocol.scores.estimates.predictions import MOST_CLASSES as MOST_C
 from fedward_protocol.scores.estimates.predictions import Floats, Predictions, by_class, share_below
 
 MOST_CELLS = 16384
-"""Of all classes of one evaluation together."""
+"""The most cells of all classes of one evaluation together."""
 
 LAST_BIN = 7500
 """Bins are numbered from -LAST_BIN to LAST_BIN; a probability of 0.5 is in bin 0."""
@@ -28,7 +28,7 @@ _MOST_GROUP_CELLS = 512
 _MOST_CASES = 2**32
 
 SATURATED_BINS = tuple(round(math.asinh(logit) * _BINS_PER_UNIT) for logit in _LOGITS)
-"""Those of exactly 0 and 1, whose cases are truly tied."""
+"""The bins of the probabilities 0 and 1, whose cases are truly tied."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class Group:
     """The cases of a class, or all others.
 
     Attributes:
-        cells: by rising score.
+        cells: the cells in the order of their scores.
         correct: cases for which the classifier's decision about this class is right.
         design_effect: the factor by which similar cases of one patient raise variances.
     """

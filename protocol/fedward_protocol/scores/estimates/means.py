@@ -82,7 +82,7 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
     """Return the mean with Student's interval, extended towards the longer tail by Hall's transformation.
 
     Args:
-        moments: of one site, or the sum of several.
+        moments: those of one site, or the sum of several.
         limits: the range of the score. If it is 0 to 1 and all scores are 0 or 1, the interval is Wilson's.
     """
     count = moments.patients
