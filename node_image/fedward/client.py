@@ -14,7 +14,7 @@ from fedward.exchange import DivergedError
 from fedward.initial import load_initial
 from fedward.job_file import VARIABLE, Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied
-from fedward.splits import Split, T, divide, identifiers, is_external
+from fedward.splits import Split, T, by_part, identifiers, is_external, parts_of
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.tensor_roles import write_roles
@@ -90,7 +90,8 @@ class Federation:
     def split(self, cases: Iterable[T], patients: Iterable[Any]) -> Split[T]:
         """Divide cases by patient, following `data.validationFraction` and `data.testFraction`, and set their numbers.
 
-        At an external site all cases are test cases.
+        At an external site all cases are test cases. The job's first start fixes the result: patients who were added
+        since, and those who have opted out, are in none of the lists.
 
         Args:
             cases: anything, such as files or positions in a data set.
@@ -100,12 +101,15 @@ class Federation:
             RefusedError: there is no case, or not one patient for each.
         """
         names = identifiers(patients, "patients")
-        split = divide(list(cases), names, self._job)
+        given = list(cases)
+        parts = parts_of(given, names, self._job)
+        split = by_part(given, parts)
         self.training_cases = len(split.training)
         self.validation_cases = len(split.validation)
         self.test_cases = len(split.test)
-        self._test_patients = set(divide(names, names, self._job).test)
-        self._used_patients = set(names) - self._test_patients
+        by_patient = by_part(names, parts)
+        self._test_patients = set(by_patient.test)
+        self._used_patients = {*by_patient.training, *by_patient.validation}
         return split
 
     def __iter__(self) -> Iterator[Task]:

@@ -128,6 +128,8 @@ class JobToken(Frozen):
     """How many delivered models the gateway keeps; its default if None."""
     keep_case_scores: bool = Field(False, exclude_if=lambda value: not value)
     """Whether the gateway keeps the trainer's table of single cases with the model."""
+    initial_job: Name | None = Field(None, exclude_if=lambda value: value is None)
+    """The job in the same namespace whose model this one continues."""
     not_before: AwareDatetime
     expires: AwareDatetime
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.cohorts import cohort_notes
 from fedward_cli.results import (
     BASELINES,
     CONFIGURATION,
@@ -137,7 +138,8 @@ def _archive(folder: Folder, plan: Plan) -> Path:
 
 
 def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
-    """Yield what a reader of a continued run's results must know: jumps of the schedule, and repeated tests."""
+    """Yield what a reader of a continued run's results must know: changed data, schedule jumps and repeated tests."""
+    yield from cohort_notes(folder, plan)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     for result in sorted(earlier, key=lambda each: each.rounds_planned):

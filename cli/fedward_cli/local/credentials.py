@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.cohorts import ensure_key
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_name, gateway_name
@@ -44,6 +45,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
     key, plan = Ed25519PrivateKey.generate(), attempt.plan
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     folder.operator_key.write_bytes(public)
+    ensure_key(folder)
     for site in plan.sites:
         policy = job.policies[site].spec
         budget = policy.privacy.budget

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 from fedward_cli.jobs.machine import cores
+from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment
 from fedward_cli.results import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.runs.folder import Folder
@@ -22,7 +23,9 @@ def trainer(folder: Folder, supervisor: Supervisor, say: Callable[[str], None]) 
     """Return a function that runs the trainer; failures are reported, not raised, as the model is there already."""
 
     async def train(name: str, threads: int, *arguments: str) -> bool:
-        command = Command(name, (*TRAINER, *arguments), folder.log(name), environment(threads))
+        command = Command(
+            name, (*TRAINER, *arguments), folder.log(name), environment(threads) | cohort_variables(folder)
+        )
         if await supervisor.keep(command, final=range(256)) == 0:
             return True
         say(f"{name} failed; see {folder.log(name)}")

@@ -28,6 +28,7 @@ from fedward_imaging.datasets.cases import (
 )
 from fedward_imaging.datasets.checks import check, with_common_dimensions
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
+from fedward_imaging.datasets.members import check_members, only_read, place_members
 from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.patients import case_patients, patients_of
@@ -36,6 +37,7 @@ from fedward_imaging.datasets.scans import Scan, read_case, read_labels, read_sc
 from fedward_imaging.datasets.split import divide, split_cases
 from fedward_imaging.datasets.split_files import SPLIT
 from fedward_imaging.io.grids import Affine
+from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -104,7 +106,7 @@ def load(
     *,
     is_external: bool = False,
 ) -> Split[T]:
-    """Find, check and divide the cases of a data set.
+    """Find, check and divide the cases of a data set. In a job, its cohort decides once it is fixed.
 
     Args:
         root: its folder.
@@ -124,21 +126,25 @@ def load(
         detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(folder.channels)}"
         raise RefusedError(Reason.MODALITY_MISSING, detail)
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
-    found = check(folder, channels, prepare(folder), threads)
+    enrolment = Enrolment(root, has_test=bool(data.test_fraction), is_external=is_external)
+    found = check_members(folder, data, enrolment, lambda wanted: check(wanted, channels, prepare(wanted), threads))
     notices = notices_of(folder, found, data)
-    _log_warnings(folder, found, notices)
-    problems = [each.problem for each in found if each.problem is not None]
+    read = only_read(found)
+    _log_warnings(folder, read, notices)
+    problems = [each.problem for each in read if each.problem is not None]
     if problems and data.unreadable_cases == "stop":
         raise problems[0]
-    if len(problems) == len(found):
+    if len(problems) == len(read):
         reason, detail = Counter((each.reason, each.detail) for each in problems).most_common(1)[0][0]
-        raise RefusedError(reason, f"none of {len(found)} cases can be used: {detail}")
+        raise RefusedError(reason, f"none of {len(read)} cases can be used: {detail}")
     split: Split[T] = Split([], [], len(problems), notices=notices)
     sides = split_cases(folder, found, data, seed)
     if is_external:
         sides = [TEST if each.is_usable else "" for each in found]
+    patients = case_patients(folder, data, found)
+    sides = place_members(enrolment, found, patients, sides)
     held_out = {VALIDATION: split.validation, TEST: split.test}
-    for each, side, patient in zip(found, sides, case_patients(folder, data, found), strict=True):
+    for each, side, patient in zip(found, sides, patients, strict=True):
         if each.kept is not None and side == TRAINING:
             split.training.append(each.kept)
             split.patients.append(patient)

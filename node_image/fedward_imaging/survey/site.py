@@ -16,10 +16,12 @@ from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
+from fedward_imaging.datasets.members import check_members, only_read
 from fedward_imaging.datasets.notices import Notice, notices_of
 from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
+from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -71,7 +73,9 @@ def survey(
     min_cases: int = 0,
     progress: Callable[[int], None] | None = None,
 ) -> Survey:
-    """Read every case once. Memory holds one scan for each thread, and a few kilobytes for each case.
+    """Read every case once, unless its patient has opted out.
+
+    Memory holds one scan for each thread, and a few kilobytes for each case.
 
     Args:
         root: the data set's folder.
@@ -103,7 +107,10 @@ def survey(
         return measurement
 
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
-    checked = with_common_dimensions(check(folder, channels, keep, threads))
+    enrolment = Enrolment(root, has_test=False, is_external=False)
+    checked = check_members(
+        folder, data, enrolment, lambda wanted: with_common_dimensions(check(wanted, channels, keep, threads))
+    )
     sides = split_cases(folder, checked, data, seed)
     patients = case_patients(folder, data, checked)
     cases = [
@@ -118,8 +125,9 @@ def survey(
         statistics = None
         notices.append(_beyond_limits(error, len(cases)))
     notices += _withheld_names(folder, statistics)
-    problems = problems_of(checked, folder.unopened)
-    distinct = [each for each in checked if each.copy_of is None]
+    read = only_read(checked)
+    problems = problems_of(read, folder.unopened)
+    distinct = [each for each in read if each.copy_of is None]
     inspection = Inspection(
         cases=len(distinct),
         labelled=sum(each.values is not None for each in distinct),

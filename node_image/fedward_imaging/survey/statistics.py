@@ -12,6 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.layouts import Folder, is_ct
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.survey.measurements import Measurement
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
 
 _DIGITS = 3
@@ -46,7 +47,7 @@ def summarise(
     """
     min_holders = max(min_cases, 2) if min_cases else 0
     min_cases = max(min_cases, 1)
-    if _patients(cases) < min_cases:
+    if not cases or is_small_group(_patients(cases), min_cases):
         return None
     spacings = [case.measurement.spacing for case in cases]
     labels = [_label(folder, name, index, cases, min_cases) for index, name in enumerate(folder.label_values)]
@@ -120,7 +121,12 @@ def _channel(name: str, index: int, cases: Sequence[MeasuredCase], min_cases: in
 
 def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase], min_cases: int) -> LabelStatistics:
     containing = [case for case in cases if case.measurement.voxels[index]]
-    is_rare = 0 < _patients(containing) < min_cases
+    lacking = [case for case in cases if not case.measurement.voxels[index]]
+    is_rare = is_small_group(_patients(containing), min_cases)
+    # The number of all cases is shared, so the count would also reveal how many lack the label.
+    hides_count = is_small_group(_patients(containing), min_cases, others=_patients(lacking))
+    in_pieces = [case for case in containing if _has_pieces(case, index)]
+    hides_pieces = is_small_group(_patients(in_pieces), min_cases)
     shapes = [shape for case in containing for shape in case.measurement.shapes[index : index + 1] if shape]
     is_described = bool(shapes) and not is_rare
     thickness = float(np.median([shape.thickness for shape in shapes])) if is_described else None
@@ -128,10 +134,14 @@ def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase],
         name=name,
         value=folder.label_values[name],
         drawn=name not in folder.undrawn,
-        cases=None if is_rare else len(containing),
-        one_piece=all(shape.is_one_piece for shape in shapes) if is_described else None,
+        cases=None if hides_count else len(containing),
+        one_piece=not in_pieces if is_described and not hides_pieces else None,
         thickness=float(f"{thickness:.1g}") if thickness else None,
     )
+
+
+def _has_pieces(case: MeasuredCase, index: int) -> bool:
+    return any(shape and not shape.is_one_piece for shape in case.measurement.shapes[index : index + 1])
 
 
 def _may_be_named(folder: Folder, name: str, cases: Sequence[MeasuredCase], min_cases: int) -> bool:

@@ -23,9 +23,10 @@ from typing import Any, Self
 
 from pydantic import JsonValue
 
-from fedward_protocol.files import sync_directory
+from fedward_protocol.files import sync_directory, write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.site_events import SiteEvent
 
 GENESIS = "genesis"
 """The event of a log's first record."""
@@ -124,6 +125,15 @@ def _lines(folder: Path) -> Iterator[tuple[Path, int, bytes]]:
             yield from (
                 (path, number, line) for number, line in enumerate(iter(lambda: file.readline(MAX_LINE + 1), b""), 1)
             )
+
+
+def read_records(folder: Path) -> Iterator[dict[str, Any]]:
+    """Yield a log's records, up to the first one that is not intact."""
+    chain = Verdict()
+    with contextlib.suppress(ValueError):
+        for _, _, line in _lines(folder):
+            chain.add(line)
+            yield json.loads(line)
 
 
 def verify(folder: Path, head: str | None = None) -> Verdict:
@@ -306,3 +316,27 @@ class JobAudit:
         with _refusing_errors():
             await asyncio.to_thread(self._append, event, about | facts)
         self._written()
+
+
+class OperatorAudit:
+    """Writes the events of the site's operator, each one once.
+
+    Args:
+        folder: has an empty file for each event that was written.
+        append: as `AuditLog.append`.
+    """
+
+    def __init__(self, folder: Path, append: Callable[[str, Mapping[str, JsonValue]], None]) -> None:
+        self._folder, self._append = folder, append
+        self._mutex = Lock()
+
+    def write(self, event: SiteEvent) -> None:
+        """Write an event; it is on disk when this returns. A crash may record it twice, but never loses it.
+
+        Raises:
+            RefusedError: AUDIT_FAILED.
+        """
+        with self._mutex, _refusing_errors():
+            if not (self._folder / event.id).exists():
+                self._append(event.event, event.facts)
+                write_file(self._folder / event.id, b"")

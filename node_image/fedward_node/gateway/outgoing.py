@@ -8,8 +8,11 @@ from dataclasses import dataclass
 
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
@@ -46,8 +49,15 @@ class Outgoing:
     """Turns a trainer's messages into those that the hub receives. Each method raises RefusedError as `egress` does."""
 
     def __init__(
-        self, token: JobToken, plan: Plan, splits: evaluations.Splits, audit: JobAudit, metrics: JobMetrics
+        self,
+        token: JobToken,
+        plan: Plan,
+        splits: evaluations.Splits,
+        audit: JobAudit,
+        metrics: JobMetrics,
+        cohorts: Cohorts | None,
     ) -> None:
+        self._cohorts = cohorts
         self._token = token
         self._plan = plan
         self._splits = splits
@@ -74,8 +84,10 @@ class Outgoing:
     async def hello(self, received: pb.Hello) -> pb.Hello:
         """Return the session's first message."""
         hello = egress.hello(received, self._token.min_cases)
-        if self._allowance.is_masked:
+        if self._allowance.is_masked or is_small_group(self._patients("training"), self._token.min_cases):
             hello.training_cases = 0
+        if is_small_group(self._patients("validation"), self._token.min_cases):
+            hello.validation_cases = 0
         cases = {name: getattr(hello, name) for name in ("training_cases", "validation_cases", "skipped_cases")}
         await self._audit.write("attend", self._token, **cases)
         _log.info("trainer connected", extra=cases)
@@ -94,6 +106,9 @@ class Outgoing:
                 return await self._failure(message.failure)
         return None
 
+    def _patients(self, part: Part) -> int:
+        return self._cohorts.patients(self._token, part) if self._cohorts else 0
+
     def _progress(self, received: pb.Progress) -> pb.SiteMessage:
         progress = egress.progress(received, self._allowance.exports, self._token.min_cases)
         progress.round = self._round
@@ -107,7 +122,8 @@ class Outgoing:
 
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
         evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
-        evaluations.release(received, evaluation, self._token, self._plan)
+        patients = self._patients("test" if evaluation.test else "validation")
+        evaluations.release(received, evaluation, self._token, self._plan, patients)
         if self._request != _Request(evaluation.model_digest, evaluation.test):
             _log.warning("dropped an evaluation that the hub did not request")
             return None

@@ -21,6 +21,7 @@ from pydantic import ValidationError
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter, window_options
+from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.evaluations import metric_facts as metric_facts  # its released import path
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
@@ -85,6 +86,18 @@ def check_sender(token: JobToken, job: pb.JobRef, site: str) -> None:
         sender = f"{job.uid[:64]!r} attempt {job.attempt} at {site[:64]!r}"
         detail = f"the message is for {sender}, the token for {token.job.uid} attempt {token.attempt} at {token.site}"
         raise RefusedError(Reason.JOB_TOKEN_MISMATCH, detail)
+
+
+def check_training_size(token: JobToken, cases: int, cohorts: Cohorts | None) -> None:
+    """Refuse to train on fewer cases, or by the job's cohort on fewer patients, than the policy's minCases.
+
+    Raises:
+        RefusedError: TOO_FEW_CASES.
+    """
+    patients = cohorts.patients(token, "training") if cohorts else 0
+    for size, unit in ((cases, "cases"), (patients, "patients")):
+        if is_small_group(size, token.min_cases):
+            raise RefusedError(Reason.TOO_FEW_CASES, f"{size} training {unit}, minCases is {token.min_cases}")
 
 
 class Plans:
@@ -249,7 +262,9 @@ class Session:
         audit: JobAudit,
         metrics: JobMetrics,
         deliver: Deliver | None = None,
+        cohorts: Cohorts | None = None,
     ) -> None:
+        self._cohorts = cohorts
         self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
         self._sending = asyncio.Lock()  # gRPC takes one message at a time
@@ -267,14 +282,14 @@ class Session:
             plan = self._plans.add(self._token, received.plan)
             self._metrics.score = plan.evaluation.metric
             self._metrics.most_metrics = plan.evaluation.most_metrics
-            outgoing = Outgoing(self._token, plan, self._plans.splits, self._audit, self._metrics)
+            outgoing = Outgoing(self._token, plan, self._plans.splits, self._audit, self._metrics, self._cohorts)
             hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)
-            if not plan.is_external(self._token.site) and is_small_group(
-                received.training_cases, self._token.min_cases
-            ):
-                detail = f"{received.training_cases} training cases, minCases is {self._token.min_cases}"
-                await self._decline(hello, stub, RefusedError(Reason.TOO_FEW_CASES, detail))
+            try:
+                if not plan.is_external(self._token.site):
+                    check_training_size(self._token, received.training_cases, self._cohorts)
+            except RefusedError as refused:
+                await self._decline(hello, stub, refused)
             call = stub.Attend()
             up = asyncio.create_task(self._relay_up(hello, outgoing, context, call))
             down = asyncio.create_task(self._relay_down(plan, outgoing, call, context))
@@ -345,6 +360,8 @@ class Session:
                 return
             case "finish":
                 self.is_finished = True
+                if self._cohorts is not None:
+                    self._cohorts.note_model(self._token, message.finish.model)
                 if self._deliver is not None:
                     await self._deliver(self._token, plan, message.finish, context)
                     return

@@ -1,4 +1,4 @@
-"""The gateway's gRPC service, which trainers call."""
+"""The gateway's gRPC service, which trainers and the site's operator call."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from pydantic import JsonValue
 
 from fedward_node.gateway import egress
-from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.audit import JobAudit, OperatorAudit
+from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.delivery import Deliveries
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
@@ -30,6 +31,8 @@ from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import JobIdentity
 from fedward_protocol.reasons import Reason, RefusedError, describe
+from fedward_protocol.site_events import SiteEvent
+from fedward_protocol.tensors import CHUNK
 from fedward_protocol.wire import federation_pb2 as pb
 
 TRANSFERS = 4
@@ -51,6 +54,7 @@ _OWN_TEXT = frozenset(
 
 _log = logging.getLogger(__name__)
 
+AnyContext = grpc.aio.ServicerContext[Any, Any]
 FetchContext = grpc.aio.ServicerContext[pb.FetchModelRequest, bytes]
 KeepContext = grpc.aio.ServicerContext[pb.OwnFilePart, pb.KeepFileReply]
 FetchModel = grpc.aio.UnaryStreamMultiCallable[pb.FetchModelRequest, bytes]
@@ -82,10 +86,12 @@ class Gateway:
         self._identity, self._operator_key = certificates.current().identity, operator_key
         self._metrics = metrics
         self._audit = JobAudit(append, metrics.audit_entries.inc)
+        self._operator_audit = OperatorAudit(state / "operator-events", append)
+        self._cohorts = Cohorts(state, self._audit)
         self._plans = Plans(state)
         self._aggregators = Aggregators(certificates.current)
         self._masking = Masking(state / "masking", certificates.current)
-        self._submissions = Submissions(state, self._masking, self._audit, metrics)
+        self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -102,6 +108,15 @@ class Gateway:
                 "FetchModel": grpc.unary_stream_rpc_method_handler(self.fetch_model, pb.FetchModelRequest.FromString),
                 "KeepFile": grpc.stream_unary_rpc_method_handler(
                     self.keep_file, pb.OwnFilePart.FromString, pb.KeepFileReply.SerializeToString
+                ),
+                "ReadCohort": grpc.unary_stream_rpc_method_handler(
+                    self.read_cohort, pb.ReadCohortRequest.FromString, pb.Chunk.SerializeToString
+                ),
+                "KeepCohort": grpc.stream_unary_rpc_method_handler(
+                    self.keep_cohort, pb.Chunk.FromString, pb.KeepFileReply.SerializeToString
+                ),
+                "Record": grpc.unary_unary_rpc_method_handler(
+                    self.record, pb.SignedEvent.FromString, pb.KeepFileReply.SerializeToString
                 ),
                 "SubmitUpdate": grpc.stream_stream_rpc_method_handler(
                     self.submit_update, pb.UpdatePart.FromString, pb.UpdateReply.SerializeToString
@@ -126,7 +141,13 @@ class Gateway:
         async with self._authorized(context, "Attend") as token:
             self._metrics.show_budget(token)
             session = Session(
-                token, self._plans, self._masking, self._audit, self._metrics.of(token.job), self._deliveries.deliver
+                token,
+                self._plans,
+                self._masking,
+                self._audit,
+                self._metrics.of(token.job),
+                self._deliveries.deliver,
+                self._cohorts,
             )
             async with self._aggregators.connect(token, for_session=True) as channel:
                 self._outages.pop(token.job.uid, None)
@@ -173,6 +194,28 @@ class Gateway:
         """Store a trainer's own file with its job's model. The hub takes no part in this."""
         async with self._authorized(context, "KeepFile") as token:
             await self._deliveries.keep_file(token, parts)
+        return pb.KeepFileReply()
+
+    async def read_cohort(self, request: pb.ReadCohortRequest, context: AnyContext) -> None:
+        """Send a trainer its job's cohort."""
+        async with self._authorized(context, "ReadCohort") as token:
+            text = (await self._cohorts.read(token, request.initial)).to_json()
+            for offset in range(0, len(text), CHUNK):
+                await context.write(pb.Chunk(offset=offset, data=text[offset : offset + CHUNK]))
+
+    async def keep_cohort(self, chunks: AsyncIterator[pb.Chunk], context: AnyContext) -> pb.KeepFileReply:
+        """Store the cohort that a trainer has found."""
+        async with self._authorized(context, "KeepCohort") as token, self._transfers[token.job.uid]:
+            await self._cohorts.keep(token, chunks)
+        return pb.KeepFileReply()
+
+    async def record(self, signed: pb.SignedEvent, context: AnyContext) -> pb.KeepFileReply:
+        """Write an event of the site's operator to the audit log."""
+        try:
+            await asyncio.to_thread(self._operator_audit.write, SiteEvent.verify(signed, self._operator_key))
+        except RefusedError as refused:
+            self._report(None, refused)
+            await rpc.abort(context, refused)
         return pb.KeepFileReply()
 
     @asynccontextmanager

@@ -25,6 +25,7 @@ from pydantic import TypeAdapter
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.bandwidth import Limiter
+from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import Allowance
 from fedward_node.gateway.filters import Release, filter_update
 from fedward_node.gateway.keys import derive_key, load_key
@@ -33,9 +34,8 @@ from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
-from fedward_node.gateway.relay import check_sender
+from fedward_node.gateway.relay import check_sender, check_training_size
 from fedward_node.sending import file_chunks, send_update, submitter
-from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
@@ -99,9 +99,13 @@ class Submissions:
         masking: masks the updates of jobs with secure aggregation.
         audit: the audit log.
         metrics: the gateway's metrics.
+        cohorts: have the numbers of the jobs' patients.
     """
 
-    def __init__(self, state: Path, masking: Masking, audit: JobAudit, metrics: Metrics) -> None:
+    def __init__(
+        self, state: Path, masking: Masking, audit: JobAudit, metrics: Metrics, cohorts: Cohorts | None = None
+    ) -> None:
+        self._cohorts = cohorts
         self._folder = state / "releases"
         self._folder.mkdir(parents=True, exist_ok=True)
         self._key = load_key(state / "noise.key")
@@ -135,12 +139,12 @@ class Submissions:
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
         check_sender(token, part.header.job, part.header.site)
         header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
-        evaluations.release(part.header.report, header.report, token, plan)
+        validated = self._cohorts.patients(token, "validation") if self._cohorts else 0
+        evaluations.release(part.header.report, header.report, token, plan, validated)
         loss = egress.privacy_loss(part.header)
         if not Allowance.of_token(token, plan).has_updates:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
-        if is_small_group(max(header.samples, 1), token.min_cases):
-            raise RefusedError(Reason.TOO_FEW_CASES, f"{header.samples} training cases, minCases is {token.min_cases}")
+        check_training_size(token, max(header.samples, 1), self._cohorts)
 
         submission = _Submission(token, plan, header, loss, context, channel)
         if plan.aggregation.is_secure:

@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 import grpc
 
 from fedward_node.trainer.alone import train_alone
+from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
@@ -65,6 +66,7 @@ class Assignment:
         state: folder for what is resumed after a crash.
         gateway: host:port.
         gateway_ca: file of the CA certificates that the gateway's may come from (PEM).
+        data: the data set's folder; without it, no cohort is kept.
     """
 
     plan: Plan
@@ -72,6 +74,7 @@ class Assignment:
     state: Path
     gateway: str
     gateway_ca: Path
+    data: Path | None = None
 
 
 async def take_part(assignment: Assignment, program: ProgramProcess, backoff: Backoff = BACKOFF) -> None:
@@ -116,6 +119,9 @@ class Agent:
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
         self._handover = Handover(gateway, assignment.state, backoff)
+        self._cohort: CohortKeeper | None = None
+        if assignment.data is not None:
+            self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._session: Session
@@ -123,7 +129,7 @@ class Agent:
     async def run(self) -> None:
         """Start the program, connect, and follow the hub's instructions until the job is finished."""
         try:
-            cases = await self._program.start()
+            cases = await self._start_program()
         except RefusedError as refused:
             _log.error("cannot take part: %s", refused)
             self._session = self._open_session(Cases(0, 0, 0))
@@ -149,6 +155,14 @@ class Agent:
                 raise
         finally:
             await _cancel(work, connection, measuring)
+
+    async def _start_program(self) -> Cases:
+        if self._cohort is not None:
+            await self._retry(self._cohort.fetch)
+        cases = await self._program.start()
+        if self._cohort is not None:
+            await self._retry(self._cohort.report)
+        return cases
 
     def _open_session(self, cases: Cases) -> Session:
         hello = pb.Hello(
@@ -334,7 +348,13 @@ class Agent:
             self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
         self._report(task.round, "evaluate" if task.evaluates else "train")
-        return await self._program.run(task, report)
+        if self._cohort is not None and self._cohort.has_new_opt_outs():
+            _log.info("the opt-outs have changed, so the program reads the data again")
+            await self._program.close(finished=False)
+        result = await self._program.run(task, report)
+        if self._cohort is not None:
+            await self._retry(self._cohort.report)
+        return result
 
     async def _fetch(self, ref: pb.ModelRef, round_number: int) -> Path:
         path = self._state.model_path(ref.digest)

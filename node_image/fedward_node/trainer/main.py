@@ -21,6 +21,7 @@ from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
 from fedward_node.trainer.program import ProgramProcess, create_first_model
 from fedward_protocol import job_token, logs
+from fedward_protocol.datasets import enrolment
 from fedward_protocol.plan import Data, Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.reasons import Reason, RefusedError, describe
@@ -81,7 +82,10 @@ def _run(chosen: argparse.Namespace) -> int:
             keep_chunk_buffers()
             site = job_token.read(chosen.job_token.read_bytes()).site
             program = ProgramProcess(plan, site, (chosen.data,), chosen.state / "program")
-            assignment = Assignment(plan, chosen.job_token, chosen.state, chosen.gateway, chosen.gateway_ca)
+            os.environ[enrolment.VARIABLE] = str(enrolment.CohortFolder.of_trainer(chosen.state).path)
+            assignment = Assignment(
+                plan, chosen.job_token, chosen.state, chosen.gateway, chosen.gateway_ca, chosen.data
+            )
             return asyncio.run(_until_stopped(assignment, program))
 
 

@@ -158,6 +158,26 @@ class GatewayClient:
         stub: FederationAsyncStub = FederationStub(self._channel())
         await stub.KeepFile(parts, metadata=_metadata(token))
 
+    async def read_cohort(self, token: bytes, initial: str) -> bytes:
+        """Return the job's cohort as JSON.
+
+        Raises:
+            grpc.aio.AioRpcError: it was refused, or the call broke.
+        """
+        stub: FederationAsyncStub = FederationStub(self._channel())
+        call = stub.ReadCohort(pb.ReadCohortRequest(initial=initial), metadata=_metadata(token))
+        return b"".join([chunk.data async for chunk in call])
+
+    async def keep_cohort(self, token: bytes, text: bytes) -> None:
+        """Have the gateway store the job's cohort.
+
+        Raises:
+            grpc.aio.AioRpcError: it was refused, or the call broke.
+        """
+        stub: FederationAsyncStub = FederationStub(self._channel())
+        chunks = (pb.Chunk(offset=start, data=text[start : start + CHUNK]) for start in range(0, len(text), CHUNK))
+        await stub.KeepCohort(chunks, metadata=_metadata(token))
+
     def _channel(self, *, for_session: bool = False) -> grpc.aio.Channel:
         """Return a channel that trusts the current authorities; earlier calls stay on theirs.
 

@@ -31,7 +31,7 @@ class LabelStatistics(Frozen):
     name: str = Field(max_length=64, description="Name in the data set")
     value: int = Field(ge=1, le=65535, description="Its value in a label map")
     drawn: bool = Field(True, description="False if the site declares that it has not drawn this label")
-    cases: Count | None = Field(None, description="Cases that contain it; left out if they are too few to share")
+    cases: Count | None = Field(None, description="Cases that contain it; left out if too few patients have or lack it")
     one_piece: bool | None = Field(
         None, exclude_if=is_unset, description="Whether it is one connected piece in every case that contains it"
     )

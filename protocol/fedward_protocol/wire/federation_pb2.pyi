@@ -917,6 +917,51 @@ class KeepFileReply(_message.Message):
 Global___KeepFileReply: _TypeAlias = KeepFileReply  # noqa: Y015
 
 @_typing.final
+class ReadCohortRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INITIAL_FIELD_NUMBER: _builtins.int
+    initial: _builtins.str
+    """the plan's model.initial, by which the gateway finds the job that this one continues"""
+    def __init__(
+        self,
+        *,
+        initial: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["initial", b"initial"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReadCohortRequest: _TypeAlias = ReadCohortRequest  # noqa: Y015
+
+@_typing.final
+class SignedEvent(_message.Message):
+    """See fedward_protocol.site_events."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TEXT_FIELD_NUMBER: _builtins.int
+    SIGNATURE_FIELD_NUMBER: _builtins.int
+    text: _builtins.bytes
+    signature: _builtins.bytes
+    """by the key that signs job tokens"""
+    def __init__(
+        self,
+        *,
+        text: _builtins.bytes = ...,
+        signature: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["signature", b"signature", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SignedEvent: _TypeAlias = SignedEvent  # noqa: Y015
+
+@_typing.final
 class FetchModelRequest(_message.Message):
     """---------------------------------------------------------------- transfers"""
 

@@ -64,6 +64,21 @@ class FederationStub:
                 request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.SerializeToString,
                 response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
                 _registered_method=True)
+        self.ReadCohort = channel.unary_stream(
+                '/fedward.v1.Federation/ReadCohort',
+                request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.ReadCohortRequest.SerializeToString,
+                response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.Chunk.FromString,
+                _registered_method=True)
+        self.KeepCohort = channel.stream_unary(
+                '/fedward.v1.Federation/KeepCohort',
+                request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.Chunk.SerializeToString,
+                response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
+                _registered_method=True)
+        self.Record = channel.unary_unary(
+                '/fedward.v1.Federation/Record',
+                request_serializer=fedward__protocol_dot_wire_dot_federation__pb2.SignedEvent.SerializeToString,
+                response_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
+                _registered_method=True)
 
 
 class FederationServicer:
@@ -111,6 +126,27 @@ class FederationServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ReadCohort(self, request, context):
+        """The job's cohort at this site (fedward_protocol.datasets.cohort), as JSON. Only gateways serve this and the next two.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def KeepCohort(self, request_iterator, context):
+        """Store the cohort that the trainer has found. After the first one, its members can only leave.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Record(self, request, context):
+        """Write an event of the site's operator to the audit log; the reply follows once it is durable.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_FederationServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -142,6 +178,21 @@ def add_FederationServicer_to_server(servicer, server):
             'KeepFile': grpc.stream_unary_rpc_method_handler(
                     servicer.KeepFile,
                     request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.FromString,
+                    response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.SerializeToString,
+            ),
+            'ReadCohort': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadCohort,
+                    request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.ReadCohortRequest.FromString,
+                    response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.Chunk.SerializeToString,
+            ),
+            'KeepCohort': grpc.stream_unary_rpc_method_handler(
+                    servicer.KeepCohort,
+                    request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.Chunk.FromString,
+                    response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.SerializeToString,
+            ),
+            'Record': grpc.unary_unary_rpc_method_handler(
+                    servicer.Record,
+                    request_deserializer=fedward__protocol_dot_wire_dot_federation__pb2.SignedEvent.FromString,
                     response_serializer=fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.SerializeToString,
             ),
     }
@@ -306,6 +357,87 @@ class Federation:
             target,
             '/fedward.v1.Federation/KeepFile',
             fedward__protocol_dot_wire_dot_federation__pb2.OwnFilePart.SerializeToString,
+            fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadCohort(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/fedward.v1.Federation/ReadCohort',
+            fedward__protocol_dot_wire_dot_federation__pb2.ReadCohortRequest.SerializeToString,
+            fedward__protocol_dot_wire_dot_federation__pb2.Chunk.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def KeepCohort(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_unary(
+            request_iterator,
+            target,
+            '/fedward.v1.Federation/KeepCohort',
+            fedward__protocol_dot_wire_dot_federation__pb2.Chunk.SerializeToString,
+            fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Record(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/fedward.v1.Federation/Record',
+            fedward__protocol_dot_wire_dot_federation__pb2.SignedEvent.SerializeToString,
             fedward__protocol_dot_wire_dot_federation__pb2.KeepFileReply.FromString,
             options,
             channel_credentials,

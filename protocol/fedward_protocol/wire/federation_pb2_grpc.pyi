@@ -45,6 +45,12 @@ class FederationStub:
     """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
     KeepFile: _grpc.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]
     """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
+    ReadCohort: _grpc.UnaryStreamMultiCallable[_federation_pb2.ReadCohortRequest, _federation_pb2.Chunk]
+    """The job's cohort at this site (fedward_protocol.datasets.cohort), as JSON. Only gateways serve this and the next two."""
+    KeepCohort: _grpc.StreamUnaryMultiCallable[_federation_pb2.Chunk, _federation_pb2.KeepFileReply]
+    """Store the cohort that the trainer has found. After the first one, its members can only leave."""
+    Record: _grpc.UnaryUnaryMultiCallable[_federation_pb2.SignedEvent, _federation_pb2.KeepFileReply]
+    """Write an event of the site's operator to the audit log; the reply follows once it is durable."""
 
 @_typing.type_check_only
 class FederationAsyncStub(FederationStub):
@@ -61,6 +67,12 @@ class FederationAsyncStub(FederationStub):
     """Remove revoked sites from the job permanently. Only the hub may call this; the reply follows once it is durable."""
     KeepFile: _aio.StreamUnaryMultiCallable[_federation_pb2.OwnFilePart, _federation_pb2.KeepFileReply]  # type: ignore[assignment]
     """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
+    ReadCohort: _aio.UnaryStreamMultiCallable[_federation_pb2.ReadCohortRequest, _federation_pb2.Chunk]  # type: ignore[assignment]
+    """The job's cohort at this site (fedward_protocol.datasets.cohort), as JSON. Only gateways serve this and the next two."""
+    KeepCohort: _aio.StreamUnaryMultiCallable[_federation_pb2.Chunk, _federation_pb2.KeepFileReply]  # type: ignore[assignment]
+    """Store the cohort that the trainer has found. After the first one, its members can only leave."""
+    Record: _aio.UnaryUnaryMultiCallable[_federation_pb2.SignedEvent, _federation_pb2.KeepFileReply]  # type: ignore[assignment]
+    """Write an event of the site's operator to the audit log; the reply follows once it is durable."""
 
 class FederationServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -110,5 +122,29 @@ class FederationServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_federation_pb2.KeepFileReply, _abc.Awaitable[_federation_pb2.KeepFileReply]]:
         """A trainer's own file for the delivered model. Only gateways serve this, and they pass nothing of it on."""
+
+    @_abc_1.abstractmethod
+    def ReadCohort(
+        self,
+        request: _federation_pb2.ReadCohortRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_federation_pb2.Chunk], _abc.AsyncIterator[_federation_pb2.Chunk]]:
+        """The job's cohort at this site (fedward_protocol.datasets.cohort), as JSON. Only gateways serve this and the next two."""
+
+    @_abc_1.abstractmethod
+    def KeepCohort(
+        self,
+        request_iterator: _MaybeAsyncIterator[_federation_pb2.Chunk],
+        context: _ServicerContext,
+    ) -> _typing.Union[_federation_pb2.KeepFileReply, _abc.Awaitable[_federation_pb2.KeepFileReply]]:
+        """Store the cohort that the trainer has found. After the first one, its members can only leave."""
+
+    @_abc_1.abstractmethod
+    def Record(
+        self,
+        request: _federation_pb2.SignedEvent,
+        context: _ServicerContext,
+    ) -> _typing.Union[_federation_pb2.KeepFileReply, _abc.Awaitable[_federation_pb2.KeepFileReply]]:
+        """Write an event of the site's operator to the audit log; the reply follows once it is durable."""
 
 def add_FederationServicer_to_server(servicer: FederationServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -927,7 +927,7 @@ spec:
                                     default: true
                                   cases:
                                     type: integer
-                                    description: Cases that contain it; left out if they are too few to share
+                                    description: Cases that contain it; left out if too few patients have or lack it
                                     minimum: 0
                                     maximum: 10000000
                                   onePiece:

@@ -67,6 +67,19 @@ def test_no_value_is_taken_over_fewer_patients_than_the_minimum(tmp_path):
     assert found.channels[0].lower == -1000  # of whole scans, instead of one patient's labels
 
 
+def test_no_count_reveals_the_one_patient_without_a_label_or_with_two_pieces(tmp_path):
+    site(tmp_path, ["a", "b", "c"])
+    healthy = liver(tumour=1)
+    healthy[7:9] = 0
+    site(tmp_path, ["d"], healthy)
+
+    def labels(min_cases):
+        return [(each.cases, each.one_piece) for each in survey(tmp_path, min_cases=min_cases).statistics.labels]
+
+    assert labels(1) == [(4, False), (3, True)]
+    assert labels(3) == [(4, None), (None, True)]
+
+
 def test_no_scan_stays_in_memory(tmp_path):
     mask = liver().repeat(4, axis=0).repeat(4, axis=2)
     peaks = []

@@ -1,0 +1,68 @@
+"""Read only the cases that a job may use, and place them as its cohort has them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import compress
+from typing import Any, cast
+
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.patients import case_patients
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.enrolment import Candidate, Enrolment
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_NOT_READ = RefusedError(Reason.CASE_UNREADABLE, "the case is not in the job's cohort")
+
+
+def check_members(
+    folder: Folder, data: Data, enrolment: Enrolment, check: Callable[[Folder], list[Checked[T]]]
+) -> list[Checked[T]]:
+    """Check the wanted cases. The others count as unusable, so that they keep their rank in the split.
+
+    Raises:
+        RefusedError: DATASET_EMPTY if no case is wanted.
+    """
+    patients = case_patients(folder, data)
+    candidates = [_candidate(case, patient) for case, patient in zip(folder.cases, patients, strict=True)]
+    wanted = enrolment.wanted(candidates)
+    if not any(wanted):
+        detail = (
+            f"none of {len(wanted)} cases can be used: their patients have opted out, or they were added or renamed "
+            "after the job began; restore the data, or start a new job"
+        )
+        raise RefusedError(Reason.DATASET_EMPTY, detail)
+    checked = iter(check(replace(folder, cases=tuple(compress(folder.cases, wanted)))))
+    return [
+        next(checked) if is_wanted else Checked(case, problem=_NOT_READ)
+        for case, is_wanted in zip(folder.cases, wanted, strict=True)
+    ]
+
+
+def only_read(checked: Sequence[Checked[T]]) -> list[Checked[T]]:
+    """Return the results of `check_members` without the cases that it left out."""
+    return [each for each in checked if each.problem is not _NOT_READ]
+
+
+def place_members(
+    enrolment: Enrolment, checked: Sequence[Checked[Any]], patients: Sequence[str], sides: Sequence[str]
+) -> list[str]:
+    """Return each case's side in the cohort, or "". A new cohort takes these `sides`."""
+    candidates = [
+        replace(
+            _candidate(each.case, patient),
+            part=cast("Part", side or "unused"),
+            is_usable=each.is_usable,
+            image=each.image_digest or "",
+            label=each.label_digest or "",
+        )
+        for each, patient, side in zip(checked, patients, sides, strict=True)
+    ]
+    return ["" if part == "unused" else part for part in enrolment.place(candidates)]
+
+
+def _candidate(case: Case, patient: str) -> Candidate:
+    aliases = (case.patient or "", *(path.name for path in case.files))
+    return Candidate(case.name, patient, "unused", aliases=aliases)

@@ -1,0 +1,159 @@
+"""Store each job's cohort. It outlives the trainer's pod and the job, and never leaves the site."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections import Counter
+from collections.abc import AsyncIterable, Collection, Iterator
+from dataclasses import asdict, replace
+from datetime import UTC, datetime
+from pathlib import Path
+
+from fedward_node.gateway.audit import JobAudit
+from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
+from fedward_protocol.files import write_file
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+class CohortStore:
+    """The folder `cohorts` of a gateway's state. A job has a `.job.json` and, once fixed, a `.members.json`."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "cohorts"
+
+    def records(self) -> list[CohortRecord]:
+        """Return all jobs, the oldest first."""
+        found = [CohortRecord.model_validate_json(path.read_bytes()) for path in self._folder.glob("*.job.json")]
+        return sorted(found, key=lambda record: record.fixed_at)
+
+    def record(self, job: str) -> CohortRecord | None:
+        path = self._path(job, "job")
+        return CohortRecord.model_validate_json(path.read_bytes()) if path.exists() else None
+
+    def cohort(self, job: str) -> Cohort:
+        path = self._path(job, "members")
+        return Cohort.parse(path.read_bytes()) if path.exists() else Cohort()
+
+    def write_record(self, record: CohortRecord) -> None:
+        write_file(self._path(record.job.uid, "job"), record.model_dump_json(by_alias=True))
+
+    def write_cohort(self, job: str, cohort: Cohort) -> None:
+        write_file(self._path(job, "members"), cohort.to_json())
+
+    def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
+        """Yield how each job has used the patient who has, or whose case has, one of these pseudonyms."""
+        for record in self.records():
+            members = self.cohort(record.job.uid).members
+            patients = {each.patient for each in members if each.case in pseudonyms or each.patient in pseudonyms}
+            counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
+            for (part, has_left), cases in counts.items():
+                if part != "unused":
+                    yield PatientUse(record=record, part=part, cases=cases, has_left=has_left)
+
+    def _path(self, job: str, kind: str) -> Path:
+        # The uid comes from the hub, so it is not used as a file name.
+        return self._folder / f"{hashlib.sha256(job.encode()).hexdigest()[:32]}.{kind}.json"
+
+
+class Cohorts:
+    """Serves cohorts to trainers, and records each change in the audit log before it is stored."""
+
+    def __init__(self, state: Path, audit: JobAudit) -> None:
+        self._store = CohortStore(state)
+        self._audit = audit
+        self._writing = asyncio.Lock()
+        self._patients: dict[str, dict[Part, int]] = {}
+
+    async def read(self, token: JobToken, initial: str) -> Cohort:
+        """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues."""
+        async with self._writing:
+            return await asyncio.to_thread(self._read, token, initial)
+
+    async def keep(self, token: JobToken, chunks: AsyncIterable[pb.Chunk]) -> None:
+        """Store the cohort that a trainer has found.
+
+        Raises:
+            RefusedError: it is too large, no cohort, or has other members than the fixed one.
+        """
+        cohort = await _receive(chunks)
+        async with self._writing:
+            before = await asyncio.to_thread(self._store.cohort, token.job.uid)
+            if cohort == before:
+                return
+            if before.members and not cohort.follows(before):
+                raise RefusedError(Reason.PLAN_MISMATCH, "the job's cohort is fixed; its patients can only leave")
+            record = self._store.record(token.job.uid) or self._new_record(token, "")
+            await self._audit.write(
+                "cohort",
+                token,
+                digest=cohort.digest(),
+                patients={part: cohort.patients(part) for part in USED_PARTS},
+                cases={part: cohort.cases(part) for part in USED_PARTS},
+                left=cohort.patients_who_left(),
+                continues=list(record.continues),
+                **asdict(cohort.changes),
+            )
+            if not before.members:
+                self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
+            await asyncio.to_thread(self._store.write_cohort, token.job.uid, cohort)
+            self._patients[token.job.uid] = _count_patients(cohort)
+
+    def patients(self, token: JobToken, part: Part) -> int:
+        """Return the number of a job's patients in a part; 0 if the job has no cohort."""
+        if token.job.uid not in self._patients:
+            self._patients[token.job.uid] = _count_patients(self._store.cohort(token.job.uid))
+        return self._patients[token.job.uid][part]
+
+    def note_model(self, token: JobToken, model: pb.ModelRef) -> None:
+        """Remember the model that a job has delivered, from which a later job may start."""
+        if model.round > 0 and (record := self._store.record(token.job.uid)):
+            self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
+
+    def _read(self, token: JobToken, initial: str) -> Cohort:
+        cohort = self._store.cohort(token.job.uid)
+        if cohort.members:
+            return cohort
+        record = self._new_record(token, initial)
+        self._store.write_record(record)
+        earlier: list[Member] = []
+        key = ""
+        for other in self._store.records():
+            found = self._store.cohort(other.job.uid) if other.job.uid in record.continues else Cohort()
+            key = key or found.key
+            # In another data set the same name is another patient, but the same scan is not.
+            is_same_dataset = other.dataset == token.dataset
+            earlier += found.members if is_same_dataset else (replace(m, case="", patient="") for m in found.members)
+        return Cohort(key, earlier=tuple(earlier))
+
+    def _new_record(self, token: JobToken, initial: str) -> CohortRecord:
+        # Also by name: a site that was lost before the end of a job does not know its model.
+        name = (token.job.namespace, token.initial_job)
+        parents = [
+            each
+            for each in self._store.records()
+            if each.model == initial or (each.job.namespace, each.job.name) == name
+        ]
+        continues = {uid for each in parents for uid in (each.job.uid, *each.continues)} - {token.job.uid}
+        return CohortRecord(
+            job=token.job, dataset=token.dataset, fixed_at=datetime.now(UTC), continues=tuple(sorted(continues))
+        )
+
+
+def _count_patients(cohort: Cohort) -> dict[Part, int]:
+    return {part: cohort.patients(part) for part in USED_PARTS}
+
+
+async def _receive(chunks: AsyncIterable[pb.Chunk]) -> Cohort:
+    text = bytearray()
+    async for chunk in chunks:
+        text += chunk.data
+        if len(text) > MOST_NBYTES:
+            raise RefusedError(Reason.TOO_LARGE, f"a cohort takes {MOST_NBYTES} bytes at most; offer fewer cases")
+    try:
+        cohort = await asyncio.to_thread(Cohort.parse, bytes(text))
+    except ValueError as error:
+        raise RefusedError(Reason.MALFORMED, "a cohort holds only pseudonyms and counts") from error
+    return replace(cohort, earlier=())

@@ -1,0 +1,40 @@
+"""Answer questions about a gateway's state. `fedward audit` and `fedward review` run this in the gateway's pod."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedward_node.gateway.accounting import DEFAULT_DELTA
+from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.ledger import Ledger
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Write JSON to standard output, and return the exit code."""
+    parser = argparse.ArgumentParser(prog="fedward_node.gateway.records", description=__doc__)
+    parser.add_argument("state", type=Path, help="the gateway's state folder")
+    questions = parser.add_subparsers(dest="question", required=True)
+    patient = questions.add_parser("patient", help="which jobs have used a patient")
+    patient.add_argument("pseudonym")
+    spent = questions.add_parser("spent", help="the ε that a data set has spent")
+    spent.add_argument("dataset")
+    spent.add_argument("--delta", type=float, default=DEFAULT_DELTA)
+    chosen = parser.parse_args(arguments)
+    if chosen.question == "patient":
+        store = CohortStore(chosen.state)
+        uses = [each.model_dump(mode="json", by_alias=True) for each in store.uses({chosen.pseudonym})]
+        keys = sorted({store.cohort(record.job.uid).key for record in store.records()} - {""})
+        json.dump({"uses": uses, "keys": keys}, sys.stdout)
+    else:
+        ledger = Ledger(chosen.state / "ledger.db")
+        answer = {"updates": ledger.spent(chosen.dataset, chosen.delta), "patients": ledger.reported(chosen.dataset)}
+        json.dump(answer, sys.stdout)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

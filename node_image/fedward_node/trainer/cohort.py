@@ -1,0 +1,93 @@
+"""Carry a job's cohort between the gateway, which stores it, and the training program, which applies it."""
+
+from __future__ import annotations
+
+import logging
+import os
+import secrets
+from pathlib import Path
+
+import grpc
+
+from fedward_node.trainer.session import GatewayClient
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
+from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+_log = logging.getLogger(__name__)
+
+
+class CohortKeeper:
+    """The cohort of one trainer. At a site of version 0.2 it lasts only as long as the trainer's state folder.
+
+    Args:
+        data: the data set's folder.
+        state: the trainer's state folder.
+        job_token: its file, beside which the site's key is.
+    """
+
+    def __init__(self, gateway: GatewayClient, plan: Plan, data: Path, state: Path, job_token: Path) -> None:
+        self._gateway = gateway
+        self._plan = plan
+        self._data = data
+        self._folder = CohortFolder.of_trainer(state)
+        self._site_key = job_token.with_name(KEY_FILE)
+        self._is_durable = self._site_key.exists()
+        self._opt_outs = OptOuts()
+        self._reported = b""
+
+    async def fetch(self, token: bytes) -> None:
+        """Prepare the program's files, before it starts.
+
+        Raises:
+            RefusedError: the cohort was fixed with another key, or the opt-outs cannot be read.
+        """
+        folder = self._folder
+        self._opt_outs = read_opt_outs(self._data)
+        write_file(folder.data, os.fsencode(self._data.resolve()))
+        folder.found.unlink(missing_ok=True)
+        cohort = await self._read_from_gateway(token) if self._is_durable else None
+        if cohort is None:
+            _log.warning("the site's release stores no cohorts: with a new pod, added cases can move the split")
+            if not folder.key.exists():
+                write_file(folder.key, secrets.token_bytes(KEY_NBYTES))
+            return
+        key = self._site_key.read_bytes()
+        if cohort.key not in ("", key_id(key)):
+            detail = "the site's key for cohorts has changed since this job, or the one it continues, began; restore it"
+            raise RefusedError(Reason.DATASET_UNREADABLE, detail)
+        write_file(folder.key, key)
+        write_file(folder.fixed, cohort.to_json())
+
+    async def report(self, token: bytes) -> None:
+        """Have the gateway store what the program has found, if that is new. It must be stored before results leave."""
+        found = self._folder.found.read_bytes() if self._folder.found.exists() else b""
+        if found in (b"", self._reported):
+            return
+        if self._is_durable:
+            await self._gateway.keep_cohort(token, found)
+        write_file(self._folder.fixed, found)
+        self._reported = found
+
+    def has_new_opt_outs(self) -> bool:
+        """Return whether the program has to read the data again.
+
+        Raises:
+            RefusedError: the opt-outs cannot be read.
+        """
+        before, self._opt_outs = self._opt_outs, read_opt_outs(self._data)
+        if self._opt_outs.lines and not self._reported:
+            _log.warning("the data set lists opt-outs, but this program does not use federation.split()")
+        return bool(self._reported) and self._opt_outs != before
+
+    async def _read_from_gateway(self, token: bytes) -> Cohort | None:
+        try:
+            return Cohort.parse(await self._gateway.read_cohort(token, self._plan.model.initial or ""))
+        except grpc.aio.AioRpcError as error:
+            if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
+                raise
+        self._is_durable = False
+        return None

@@ -1,0 +1,160 @@
+"""A job's cohort at one site: its cases and their split, fixed when the job first reads the data.
+
+A cohort holds no name. Cases, patients and contents are keyed hashes, and the gateway, which stores it, lacks the key.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import unicodedata
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from typing import Annotated, Literal
+
+from pydantic import AwareDatetime, Field, TypeAdapter
+
+from fedward_protocol.plan import Frozen, JobIdentity
+
+KEY_FILE = "cohort-key"
+"""The name of the site's key, beside a trainer's job token."""
+KEY_NBYTES = 32
+MOST_NBYTES = 64 << 20
+"""Of a stored cohort: several hundred thousand cases."""
+
+Part = Literal["training", "validation", "test", "unused"]
+"""Unused cases were there at the start, but unreadable, a copy, or left out by the data set's own split."""
+USED_PARTS: tuple[Part, ...] = ("training", "validation", "test")
+
+Pseudonym = Annotated[str, Field(pattern=r"^([0-9a-f]{16})?$")]
+Count = Annotated[int, Field(ge=0, le=100_000_000)]
+
+
+def pseudonym(key: bytes, name: str) -> str:
+    """Return the keyed hash of a name or a digest; empty for an empty one."""
+    text = unicodedata.normalize("NFC", name).encode(errors="surrogatepass")
+    return hmac.digest(key, text, "sha256")[:8].hex() if name else ""
+
+
+def key_id(key: bytes) -> str:
+    """Return what identifies a key without revealing it."""
+    return pseudonym(key, "\0key")
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """One case.
+
+    Attributes:
+        image: identifies its scans as they were at the start; empty if they are not known.
+        label: likewise for its labels.
+        has_left: its patient has opted out since. That is never undone.
+    """
+
+    case: Pseudonym
+    patient: Pseudonym
+    part: Part
+    image: Pseudonym = ""
+    label: Pseudonym = ""
+    has_left: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Changes:
+    """How the data differed from the cohort when they were last read.
+
+    Attributes:
+        waiting: new cases, which only a later job uses.
+        missing: members that are gone or unusable.
+        changed_scans: members with other images than at the start.
+        changed_labels: likewise.
+        unknown_opt_outs: lines of the opt-out file that name no patient and no case.
+    """
+
+    waiting: Count = 0
+    missing: Count = 0
+    changed_scans: Count = 0
+    changed_labels: Count = 0
+    unknown_opt_outs: Count = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Cohort:
+    """The members of a job; there are none until it is fixed.
+
+    Attributes:
+        key: the `key_id` of its pseudonyms.
+        earlier: until it is fixed, the members of the jobs whose model it continues.
+    """
+
+    key: Pseudonym = ""
+    members: tuple[Member, ...] = ()
+    changes: Changes = Changes()
+    earlier: tuple[Member, ...] = ()
+
+    @classmethod
+    def parse(cls, text: bytes) -> Cohort:
+        """Read JSON, or raise a ValueError."""
+        return _COHORT.validate_json(text)
+
+    def to_json(self) -> bytes:
+        return _COHORT.dump_json(self, exclude_defaults=True)
+
+    def digest(self) -> str:
+        """Return the SHA-256 of the members, which changes when a patient leaves."""
+        return hashlib.sha256(Cohort(self.key, self.members).to_json()).hexdigest()
+
+    def cases(self, part: Part) -> int:
+        return sum(member.part == part and not member.has_left for member in self.members)
+
+    def patients(self, part: Part) -> int:
+        return len({member.patient for member in self.members if member.part == part and not member.has_left})
+
+    def patients_who_left(self) -> int:
+        return len({member.patient for member in self.members if member.has_left})
+
+    def follows(self, before: Cohort) -> bool:
+        """Return whether this is the same cohort as before, except that more patients may have left."""
+        if self.key != before.key or len(self.members) != len(before.members):
+            return False
+        pairs = zip(self.members, before.members, strict=True)
+        return all(now in (then, replace(then, has_left=True)) for now, then in pairs)
+
+    def notes(self) -> Iterator[str]:
+        """Yield what has happened to the data since the cohort was fixed, without names."""
+        counts = {
+            "new cases wait for the next job": self.changes.waiting,
+            "patients have opted out and are no longer used": self.patients_who_left(),
+            "cases of the cohort are missing or unusable": self.changes.missing,
+            "cases have other scans than at the job's start": self.changes.changed_scans,
+            "cases have other labels than at the job's start": self.changes.changed_labels,
+            "lines of the opt-out file name no patient or case; check their spelling": self.changes.unknown_opt_outs,
+        }
+        yield from (f"{count} {text}" for text, count in counts.items() if count)
+
+
+_COHORT = TypeAdapter(Cohort)
+
+
+class CohortRecord(Frozen):
+    """What a gateway stores about a job.
+
+    Attributes:
+        continues: uids of the jobs whose models it started from, and of theirs.
+        model: SHA-256 of the model that it delivered, if that was trained.
+    """
+
+    job: JobIdentity
+    dataset: str
+    fixed_at: AwareDatetime
+    continues: tuple[str, ...] = ()
+    model: str | None = None
+
+
+class PatientUse(Frozen):
+    """How one job has used one patient."""
+
+    record: CohortRecord
+    part: Part
+    cases: int
+    has_left: bool

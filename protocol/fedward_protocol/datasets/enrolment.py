@@ -1,0 +1,234 @@
+"""Apply a job's cohort and a data set's opt-outs to the cases that a training program finds.
+
+The trainer agent and its program exchange the cohort through a `CohortFolder`. Without one, as when a program runs
+alone, only the opt-outs apply.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections import Counter, defaultdict, deque
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_protocol.datasets.cohort import USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
+from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.files import write_file
+
+VARIABLE = "FEDWARD_COHORTS"
+"""Environment variable with the paths of cohort folders, separated as in PATH."""
+
+_log = logging.getLogger(__name__)
+
+
+class CohortFolder:
+    """The files about the cohort of one data set.
+
+    Attributes:
+        data: has the path of the data set's folder.
+        key: of the pseudonyms.
+        fixed: the cohort as the gateway has it; the agent writes it.
+        found: the cohort as the program last found it.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.data = path / "data"
+        self.key = path / "key"
+        self.fixed = path / "fixed.json"
+        self.found = path / "found.json"
+
+    @classmethod
+    def of_trainer(cls, state: Path) -> CohortFolder:
+        """Return the one in a trainer's state folder."""
+        return cls(state.absolute() / "cohort")
+
+    @classmethod
+    def of_dataset(cls, root: Path) -> CohortFolder | None:
+        """Return the one that the environment names for a data set."""
+        folders = (cls(Path(path)) for path in os.environ.get(VARIABLE, "").split(os.pathsep) if path)
+        wanted = os.fsencode(root.resolve())
+        return next((each for each in folders if each.data.exists() and each.data.read_bytes() == wanted), None)
+
+    def read_fixed(self) -> Cohort:
+        return Cohort.parse(self.fixed.read_bytes()) if self.fixed.exists() else Cohort()
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A case that is in the data now.
+
+    Attributes:
+        part: where a new cohort would have it.
+        is_usable: it was read, and can be used.
+        image: changes when its scans change; empty if that cannot be known.
+        label: likewise.
+        aliases: other names by which an opt-out can mean it.
+    """
+
+    name: str
+    patient: str
+    part: Part
+    is_usable: bool = True
+    image: str = ""
+    label: str = ""
+    aliases: tuple[str, ...] = ()
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return (self.name, self.patient, *self.aliases)
+
+
+class Enrolment:
+    """Decides which of a data set's cases a job uses, and for what.
+
+    Args:
+        root: the data set's folder.
+        has_test: the job reserves test patients.
+        is_external: the site only tests.
+
+    Raises:
+        RefusedError: the opt-outs cannot be read.
+    """
+
+    def __init__(self, root: Path, *, has_test: bool, is_external: bool) -> None:
+        self._has_test = has_test
+        self._is_external = is_external
+        self._opt_outs = read_opt_outs(root)
+        self._folder = CohortFolder.of_dataset(root)
+        self._key = self._folder.key.read_bytes() if self._folder else b""
+        self._draft: list[Member] = []  # a program may divide several lists before its cohort is fixed
+
+    def wanted(self, candidates: Sequence[Candidate]) -> list[bool]:
+        """Return which cases are to be read: none of a patient who has left, and none that came later."""
+        cohort = self._fixed()
+        if not cohort.members:
+            return [not has_left for has_left in self._opted_out(candidates)]
+        members = self._with_departures(cohort.members, candidates)
+        return [member is not None and not member.has_left for member in self._match(members, candidates)]
+
+    def place(self, candidates: Sequence[Candidate]) -> list[Part]:
+        """Return the part of each case, and report the cohort to the trainer agent."""
+        cohort = self._fixed()
+        if cohort.members:
+            members = self._with_departures(cohort.members, candidates)
+        else:
+            self._draft += self._new_members(candidates, cohort.earlier)
+            members = tuple(self._draft)
+        matched = self._match(members, candidates)
+        parts = self._parts(candidates, matched, members)
+        found = Cohort(key_id(self._key), members, self._changes(candidates, matched, parts, members))
+        for note in found.notes():
+            _log.warning("%s", note)
+        if self._folder is not None and os.environ.get("RANK", "0") == "0":
+            write_file(self._folder.found, found.to_json())
+        return parts
+
+    def _fixed(self) -> Cohort:
+        return self._folder.read_fixed() if self._folder else Cohort()
+
+    def _pseudonym(self, name: str) -> str:
+        return pseudonym(self._key, name)
+
+    def _opted_out(self, candidates: Sequence[Candidate]) -> list[bool]:
+        """A patient leaves with all cases, even if the file names only one of them."""
+        patients = {each.patient for each in candidates if self._opt_outs.include(*each.names)}
+        return [each.patient in patients for each in candidates]
+
+    def _match(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> list[Member | None]:
+        """Return each case's member. Cases of one name are matched in their order."""
+        by_case: defaultdict[str, deque[Member]] = defaultdict(deque)
+        for member in members:
+            by_case[member.case].append(member)
+        queues = (by_case[self._pseudonym(each.name)] for each in candidates)
+        return [queue.popleft() if queue else None for queue in queues]
+
+    def _with_departures(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> tuple[Member, ...]:
+        pairs = zip(self._match(members, candidates), self._opted_out(candidates), strict=True)
+        leaving = {member.patient for member, has_left in pairs if member is not None and has_left}
+        # Also those whose files have been deleted already.
+        listed = set(map(self._pseudonym, self._opt_outs.spellings))
+        leaving |= {member.patient for member in members if not listed.isdisjoint((member.case, member.patient))}
+        return tuple(replace(member, has_left=True) if member.patient in leaving else member for member in members)
+
+    def _new_members(self, candidates: Sequence[Candidate], earlier: Sequence[Member]) -> list[Member]:
+        triples = zip(candidates, self._match(self._draft, candidates), self._opted_out(candidates), strict=True)
+        members = [self._member(each) for each, known, has_left in triples if known is None and not has_left]
+        inherited = _earlier_parts(members, [*earlier, *self._draft])
+        return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
+
+    def _member(self, case: Candidate) -> Member:
+        return Member(
+            case=self._pseudonym(case.name),
+            patient=self._pseudonym(case.patient),
+            part=case.part,
+            image=self._pseudonym(case.image),
+            label=self._pseudonym(case.label),
+        )
+
+    def _part_after(self, member: Member, earlier: Part | None) -> Part:
+        """Return a member's part if the model that the job starts from had its patient in the `earlier` one."""
+        if earlier is None or member.part == "unused":
+            return member.part
+        if self._is_external:
+            return "unused" if earlier == "training" else member.part
+        return member.part if earlier == "test" and not self._has_test else earlier
+
+    def _parts(
+        self, candidates: Sequence[Candidate], matched: Sequence[Member | None], members: Sequence[Member]
+    ) -> list[Part]:
+        pairs = list(zip(candidates, matched, strict=True))
+        trained_patients = {each.patient for each, member in pairs if member and member.part == "training"}
+        owners = {member.image: member.patient for member in members if member.image}
+
+        def part_of(case: Candidate, member: Member | None) -> Part:
+            if member is None or member.has_left or not case.is_usable:
+                return "unused"
+            # Since the start, the data set may have joined two patients, or given one's scans the name of another.
+            is_joined = member.part != "training" and case.patient in trained_patients
+            image = self._pseudonym(case.image)
+            is_swapped = image != member.image and owners.get(image, member.patient) != member.patient
+            return "unused" if is_joined or is_swapped else member.part
+
+        return [part_of(case, member) for case, member in pairs]
+
+    def _changes(
+        self,
+        candidates: Sequence[Candidate],
+        matched: Sequence[Member | None],
+        parts: Sequence[Part],
+        members: Sequence[Member],
+    ) -> Changes:
+        counts: Counter[str] = Counter()
+        for case, member, part, has_left in zip(candidates, matched, parts, self._opted_out(candidates), strict=True):
+            counts["waiting"] += member is None and not has_left
+            if member is None or part == "unused":
+                continue
+            counts["used"] += 1
+            for what, now, then in (("scans", case.image, member.image), ("labels", case.label, member.label)):
+                if self._pseudonym(now) != then:
+                    _log.warning("case %s has other %s than at the job's start", case.name, what)
+                    counts[what] += 1
+        expected = sum(member.part in USED_PARTS and not member.has_left for member in members)
+        # A patient who has left may have no files any more.
+        marks = {mark for member in members if member.has_left for mark in (member.case, member.patient)}
+        names = [name for name in self._opt_outs.spellings if self._pseudonym(name) in marks]
+        names += [name for each in candidates for name in each.names]
+        return Changes(
+            waiting=counts["waiting"],
+            missing=expected - counts["used"],
+            changed_scans=counts["scans"],
+            changed_labels=counts["labels"],
+            unknown_opt_outs=self._opt_outs.count_unknown(names),
+        )
+
+
+def _earlier_parts(members: Sequence[Member], earlier: Sequence[Member]) -> dict[str, Part]:
+    """Return the earlier part of each patient who is recognised by name, by a case's name, or by a scan."""
+    found: dict[str, Part] = {}
+    for part in reversed(USED_PARTS):  # training comes last, and wins
+        known = {mark for each in earlier if each.part == part for mark in (each.case, each.patient, each.image)} - {""}
+        found |= {each.patient: part for each in members if not known.isdisjoint((each.case, each.patient, each.image))}
+    return found

@@ -1,0 +1,84 @@
+"""The patients who have opted out: a text file in the data set's folder, with one name of a patient or case a line."""
+
+from __future__ import annotations
+
+import codecs
+import re
+import unicodedata
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_protocol.reasons import Reason, RefusedError
+
+FILE = "opt-out.txt"
+_FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*", re.IGNORECASE)
+"""A near miss counts too, such as the opt-out.txt.txt of an editor that hides endings: it must not go unnoticed."""
+
+
+@dataclass(frozen=True, slots=True)
+class OptOuts:
+    """The content of an opt-out file.
+
+    Attributes:
+        lines: for each line, the names that it may mean, as they are written.
+        names: all of them as they are compared, without regard to upper and lower case.
+    """
+
+    lines: tuple[frozenset[str], ...] = ()
+    names: frozenset[str] = frozenset()
+
+    @property
+    def spellings(self) -> frozenset[str]:
+        """All names as they are written."""
+        return frozenset().union(*self.lines)
+
+    def include(self, *names: str) -> bool:
+        """Return whether any of a case's names is listed."""
+        return bool(self.names) and any(_compared(name) in self.names for name in names)
+
+    def count_unknown(self, names: Iterable[str]) -> int:
+        """Return the number of lines that mean none of these names."""
+        known = set(map(_compared, names)) if self.lines else set()
+        return sum(known.isdisjoint(map(_compared, line)) for line in self.lines)
+
+
+def read_opt_outs(root: Path) -> OptOuts:
+    """Read a data set's opt-outs; there are none without a file.
+
+    Raises:
+        RefusedError: DATASET_UNREADABLE; the file cannot be read, so it is not known whom to leave out.
+    """
+    try:
+        paths = sorted(path for path in root.iterdir() if _FILE_NAMES.fullmatch(path.name)) if root.is_dir() else []
+        texts = [_decode(path.read_bytes()) for path in paths]
+    except OSError as error:
+        detail = f"{FILE} or its folder cannot be read ({error.strerror}); give it the permissions of the scans"
+        raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
+    except UnicodeError as error:
+        raise RefusedError(Reason.DATASET_UNREADABLE, f"{FILE} is no text file; save it as UTF-8") from error
+    lines = tuple(names for text in texts for line in text.splitlines() if (names := _names_in(line)))
+    return OptOuts(lines, frozenset(_compared(name) for line in lines for name in line))
+
+
+def _decode(content: bytes) -> str:
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16")
+    if b"\0" in content:
+        raise UnicodeError("binary")
+    try:
+        return content.decode("utf-8-sig")
+    except UnicodeError:
+        return content.decode("cp1252")
+
+
+def _names_in(line: str) -> frozenset[str]:
+    """Return a line as a whole, and its first cell: a spreadsheet may add a date, and a person a comment."""
+    if line.lstrip().startswith("#"):
+        return frozenset()
+    first_cell = re.split(r"[,;\t]|\s#", line.strip())[0]
+    return frozenset(each.strip().strip('"').strip() for each in (line, first_cell)) - {""}
+
+
+def _compared(name: str) -> str:
+    return unicodedata.normalize("NFC", name).strip().casefold()

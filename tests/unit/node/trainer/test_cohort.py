@@ -1,0 +1,190 @@
+"""A job's members and split stay as they were at its first start, with a real gateway and real scans."""
+
+import hashlib
+import itertools
+import shutil
+from dataclasses import replace
+
+import pytest
+from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, save
+from tests.unit.node.factories import FEDERATION, SITE, refusal_of
+
+from fedward_imaging.datasets.dataset import load
+from fedward_imaging.survey import survey
+from fedward_node.trainer.cohort import CohortKeeper
+from fedward_node.trainer.session import GatewayClient
+from fedward_protocol.datasets.cohort import KEY_FILE, Cohort
+from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
+from fedward_protocol.pki import gateway_name
+from fedward_protocol.plan import Data, JobIdentity
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.wire import federation_pb2 as pb
+
+NAMES = [f"Müller{number:02}" for number in range(25)]
+DATA = Data(dataset="brats", modalities=("CT",), test_fraction=0.2)
+MODEL = bytes(range(32))
+
+
+def split_of(root, seed=0, **options):
+    found = load(root, DATA, seed, lambda _: lambda case, _: case.name, **options)
+    return {"training": found.training, "validation": found.validation, "test": found.test}
+
+
+def without(split, *names):
+    return {part: [name for name in cases if name not in names] for part, cases in split.items()}
+
+
+@pytest.fixture
+def data(tmp_path):
+    return nnunet(tmp_path / "data", NAMES[:15])
+
+
+@pytest.fixture
+def start(site, data, tmp_path, monkeypatch):
+    """Read the data as a trainer in a new pod does, and return its split."""
+    pods = itertools.count()
+    (tmp_path / KEY_FILE).write_bytes(b"k" * 32)
+
+    async def start(seed=0, is_external=False, **token):
+        state, file = tmp_path / f"pod-{next(pods)}", tmp_path / "job-token"
+        file.write_bytes(envelope := site.envelope(**token))
+        address, ca = f"127.0.0.1:{site.port}", site.folder / "tls/ca.crt"
+        async with GatewayClient(address, gateway_name(SITE, FEDERATION), ca, file) as client:
+            keeper = CohortKeeper(client, site.plan, data, state, file)
+            await keeper.fetch(envelope)
+            with monkeypatch.context() as patch:
+                patch.setenv(VARIABLE, str(CohortFolder.of_trainer(state).path))
+                split = split_of(data, seed, is_external=is_external)
+            await keeper.report(envelope)
+        return split
+
+    return start
+
+
+async def test_added_cases_wait_and_move_nobody(site, data, start):
+    first = await start(1)
+    assert first == split_of(data, 1)  # as without a cohort, so that a job of 0.2 keeps its split
+    nnunet(data, NAMES[15:])
+    moved = split_of(data, 1)
+    assert set(moved["test"] + moved["validation"]) & set(first["training"])
+
+    await site.restart()
+    assert await start(1) == first
+    assert await start(1) == first
+
+    fixed, grown = site.audit.of("cohort")
+    assert fixed["patients"] == {"training": 9, "validation": 3, "test": 3}
+    assert (fixed["waiting"], grown["waiting"], grown["digest"]) == (0, 10, fixed["digest"])
+
+
+async def test_the_gateway_holds_no_name_and_no_unkeyed_hash(site, start):
+    await start()
+    stored = b"".join(path.read_bytes() for path in (site.folder / "gateway/cohorts").iterdir())
+    stored += str(site.audit.records).encode()
+    assert b"ller0" not in stored
+    assert hashlib.sha256(NAMES[0].encode()).hexdigest()[:16].encode() not in stored
+    assert not [
+        path for path in (site.folder / "gateway").rglob("*") if path.is_file() and b"k" * 32 in path.read_bytes()
+    ]
+
+
+async def test_a_patient_who_opts_out_does_not_return(site, data, start):
+    first = await start()
+    leaving = [first["training"][0], first["test"][0]]
+    (data / "opt-out.txt").write_text("\n".join([*leaving, "Nobody"]))
+    (data / f"imagesTr/{leaving[1]}_0000.nii.gz").unlink()
+    assert await start() == without(first, *leaving)
+    before, after = site.audit.of("cohort")
+    assert (after["left"], after["missing"], after["unknown_opt_outs"]) == (2, 0, 1)
+    assert after["digest"] != before["digest"]
+
+    (data / "opt-out.txt").unlink()
+    assert await start() == without(first, *leaving)
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("opt-out.txt", "# withdrawn\r\n\r\n müller03 \r\n".encode("utf-8-sig")),
+        ("Opt-Out.txt.txt", "Müller03".encode("utf-16")),
+        ("opt-out.csv", '"Müller03";2026-03-04\n'.encode("cp1252")),
+        ("opt-out.txt", "Mu\u0308ller03_0000.nii.gz # by letter".encode()),
+    ],
+)
+def test_an_opt_out_counts_however_it_was_typed(data, name, content):
+    patients = survey(data).statistics.patients
+    (data / name).write_bytes(content)
+    assert sorted(itertools.chain(*split_of(data).values())) == [each for each in NAMES[:15] if each != NAMES[3]]
+    assert survey(data).statistics.patients == patients - 1
+
+
+def test_one_listed_case_takes_its_patient_out_and_an_unreadable_list_everybody(data):
+    declare(data, patients={NAMES[0]: "one", NAMES[1]: "one"})
+    (data / "opt-out.txt").write_text(NAMES[1])
+    assert sorted(itertools.chain(*split_of(data).values())) == NAMES[2:15]
+    (data / "opt-out.txt").write_bytes(b"PK\x03\x04\x00")
+    with pytest.raises(RefusedError, match="save it as UTF-8"):
+        split_of(data)
+
+
+async def test_changed_files_are_reported_and_no_trained_scan_is_scored(site, data, start):
+    first = await start()
+    trained, relabelled, *_ = first["training"]
+    save(data / f"labelsTr/{relabelled}.nii.gz", boxes(1, 1, 2))
+    images = data / "imagesTr"
+    shutil.move(images / f"{trained}_0000.nii.gz", images / f"{first['test'][0]}_0000.nii.gz")
+
+    assert await start() == without(first, trained, first["test"][0])
+    record = site.audit.of("cohort")[-1]
+    assert (record["changed_labels"], record["missing"]) == (1, 2)
+
+
+@pytest.mark.parametrize("known_by", ["model", "name"])
+async def test_a_job_scores_no_patient_that_its_first_model_was_trained_on(site, hub, data, start, known_by):
+    first = await start()
+    if known_by == "model":
+        call = await site.connect(keep_models=0)
+        hub.send(pb.HubMessage(finish=pb.Finish(model=pb.ModelRef(round=3, digest=MODEL))))
+        await call.read()
+        call.cancel()
+    nnunet(data, NAMES[15:])
+    site.plan = site.plan.model_copy(update={"model": site.plan.model.model_copy(update={"initial": MODEL.hex()})})
+    parent = {"initial_job": "brain"} if known_by == "name" else {}
+
+    second = await start(7, job=JobIdentity(name="second", namespace="research", uid="uid-second"), **parent)
+    assert set(first["training"]) & set(split_of(data, 7)["test"] + split_of(data, 7)["validation"])
+    assert all(set(first[part]) <= set(second[part]) for part in first)
+    assert sum(map(len, second.values())) == 25
+
+    third = JobIdentity(name="third", namespace="research", uid="uid-third")
+    tested = await start(is_external=True, job=third, initial_job="second")
+    assert sorted(tested["test"]) == sorted(second["validation"] + second["test"])
+
+
+async def test_another_key_is_refused_instead_of_moving_the_split(start, tmp_path):
+    await start()
+    (tmp_path / KEY_FILE).write_bytes(b"x" * 32)
+    with pytest.raises(RefusedError, match="key for cohorts has changed"):
+        await start()
+
+
+async def test_the_gateway_accepts_neither_names_nor_another_split(site, start):
+    await start()
+    call = site.stub().ReadCohort(pb.ReadCohortRequest(), metadata=site.metadata())
+    cohort = Cohort.parse(b"".join([chunk.data async for chunk in call]))
+
+    def keep(**change):
+        text = replace(cohort, members=tuple(replace(each, **change) for each in cohort.members)).to_json()
+        return site.stub().KeepCohort(iter([pb.Chunk(data=text)]), metadata=site.metadata())
+
+    assert await refusal_of(keep(part="test")) is Reason.PLAN_MISMATCH
+    assert await refusal_of(keep(patient="Erika Mustermann")) is Reason.MALFORMED
+
+
+async def test_min_cases_counts_the_cohorts_patients(site, hub, start, make_update):
+    await start()  # 9 training and 3 validation patients, whatever the trainer reports
+    (await site.connect(min_cases=5)).cancel()
+    assert (await hub.receive("hello")).validation_cases == 0
+    await site.submit(make_update(), min_cases=5)
+    assert not hub.headers[0].report.metrics
+    assert (await site.submit(make_update(2), min_cases=10)).refusal.reason == Reason.TOO_FEW_CASES
