@@ -5,10 +5,11 @@ BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 REQUIREMENTS := scripts/requirements
 SKIPPED := .pytest_cache/skipped
+QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo test lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -28,11 +29,16 @@ demo: setup     ## four synthetic hospitals train one model on this machine, whi
 	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
 	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
 
-test: lint types imports docs unit process cluster ## every check, and the tests that need no containers
+check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process' $(QUICK)
+
+test: static unit process cluster ## every check, and the tests that need no containers
 	@echo "Passed. Skipped tests, and what they need:"
 	@grep -h . $(SKIPPED)/* || echo "    none"
 	@echo "Not included: make e2e, upgrade and tutorial (as root, after make kube nodes), make gpu"
 
+static: setup
+	@$(MAKE) --no-print-directory -j 2 types lint imports docs
 lint: setup
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
@@ -42,8 +48,9 @@ imports: setup
 	@$(BIN)/lint-imports
 unit: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e'
+# Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
 process: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -m process
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m process
 cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
 installs: setup ## install each extra in an empty environment; train and predict with the newest dependencies

@@ -1,4 +1,4 @@
-"""An MLflow server, and a hub with hospitals."""
+"""A finished run, an MLflow server, and a hub with hospitals."""
 
 from __future__ import annotations
 
@@ -10,9 +10,18 @@ from pathlib import Path
 import pytest
 from tests.process.hospital import Hospital
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
+from tests.process.toy_federation import federate
 
 from fedward_cli.local.processes import Ports
+from fedward_cli.results import Result
 from fedward_cli.tracking.track import ENVIRONMENT
+
+
+@pytest.fixture(scope="session")
+def ran(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Result]:
+    """The folder and the result of the toy federation. Tests share it, so copy the folder to change it."""
+    folder = tmp_path_factory.mktemp("ran")
+    return folder / "out", federate(folder)
 
 
 @pytest.fixture(scope="session")

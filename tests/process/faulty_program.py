@@ -10,6 +10,12 @@ FAULTS = {2: "more samples than there are", 3: "no answer"}
 
 
 def work(model: toy_program.Model, site: str, task: fedward.Task) -> int:
+    # Round 1 opens at the deadline with two sites. They keep it open until north is there, however slowly it starts.
+    north_is_there = fedward.job().folders[0].parent / "north-is-there"
+    if site == "north":
+        north_is_there.touch()
+    while not north_is_there.exists() and not task.stopped:
+        time.sleep(0.01)
     samples = toy_program.work(model, site, task)
     match FAULTS.get(task.round) if site == "north" else None:
         case "more samples than there are":

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from tests.process.toy_federation import PROGRAM, federate
+from tests.process.toy_federation import PROGRAM
 
 from fedward_cli.cluster.fetch import fetch
 from fedward_cli.cluster.kubectl import ClusterError
@@ -23,13 +23,6 @@ from fedward_cli.results import METRICS, Result, read_result, read_rounds
 pytestmark = pytest.mark.process
 
 ENDED = "2026-03-01T13:00:00Z"
-
-
-@pytest.fixture(scope="module")
-def ran(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Result]:
-    """A local run; its aggregator's folder has the files of a job's volume in a cluster."""
-    folder = tmp_path_factory.mktemp("ran")
-    return folder / "out", federate(folder)
 
 
 class Cluster:

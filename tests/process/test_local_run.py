@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,7 +17,9 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 from tests.process.toy_federation import PROGRAM, SITES, documents, federate
 
 from fedward_cli.errors import InputError
-from fedward_cli.results import METRICS, read_result, read_rounds
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.run import run_local
+from fedward_cli.results import METRICS, Result, read_result, read_rounds
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
 
@@ -103,13 +106,13 @@ def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> Non
         assert " stopped" in (out / "logs" / f"{process}.log").read_text().splitlines()[-1], "it was killed"
 
 
-def test_a_completed_job_is_not_run_again(tmp_path: Path) -> None:
-    first = federate(tmp_path)
-    before = (tmp_path / "out" / METRICS).read_bytes()
+def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Path) -> None:
+    original, first = ran
+    out = shutil.copytree(original, tmp_path / "out")
 
-    assert federate(tmp_path) == first
-    assert (tmp_path / "out" / METRICS).read_bytes() == before
-    assert points_of(tmp_path / "out" / "tensorboard" / "north") == [0, 1, 2, 3]
+    assert run_local(load_job(original.parent / "job.yaml"), out) == first
+    assert (out / METRICS).read_bytes() == (original / METRICS).read_bytes()
+    assert points_of(out / "tensorboard" / "north") == [0, 1, 2, 3]
 
 
 def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
@@ -169,14 +172,22 @@ def test_a_job_whose_initial_model_fails_ends_with_the_reason(tmp_path: Path) ->
     assert (result.failure.reason, result.failure.detail) == ("TrainingFailed", why)
 
 
-def test_filters_are_applied_and_reported(tmp_path: Path) -> None:
-    federate(tmp_path, overrides=("rounds.count=1", "privacy.filters=[{name: percentile, keep: 0.4}]"))
-    records = [json.loads(line) for line in (tmp_path / "out" / METRICS).read_text().splitlines()]
+@pytest.fixture(scope="module")
+def continued(ran: tuple[Path, Result], tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The folder of a run with a filter that starts from the model of another."""
+    folder = tmp_path_factory.mktemp("continued")
+    initial = f"model.initial.file={ran[0] / 'model.safetensors'}"
+    result = federate(folder, overrides=("rounds.count=1", initial, "privacy.filters=[{name: percentile, keep: 0.4}]"))
+    assert result.state == "Completed"
+    return folder / "out"
+
+
+def test_filters_are_applied_and_reported(continued: Path) -> None:
+    records = [json.loads(line) for line in (continued / METRICS).read_text().splitlines()]
     assert [record["release"]["filters"] for record in records if record["samples"]] == [["percentile"]] * 3
 
 
 def test_a_site_that_submits_faulty_updates_is_refused_and_the_rounds_continue_without_it(tmp_path: Path) -> None:
-    # The deadline is also what the first round waits for its sites, however slowly they start.
     settings = ("rounds.count=4", "rounds.quorum=2", "rounds.deadline=4s", "rounds.grace=0s")
     result = federate(tmp_path, overrides=settings, program=PROGRAM.with_name("faulty_program.py"))
     assert (result.state, result.rounds_done) == ("Completed", 4)
@@ -186,13 +197,9 @@ def test_a_site_that_submits_faulty_updates_is_refused_and_the_rounds_continue_w
     assert "BadSampleCount" in (tmp_path / "out" / "logs" / "aggregator.log").read_text()
 
 
-def test_a_finished_job_is_continued(tmp_path: Path) -> None:
-    once = ("rounds.count=1",)
-    federate(tmp_path / "first", overrides=once)
-    result = federate(tmp_path / "second", overrides=(*once, "model.initial.file=../first/out/model.safetensors"))
-    assert result.state == "Completed"
-    started = read_tensors(tmp_path / "second/out/run/aggregator/initial.safetensors")
-    ended = read_tensors(tmp_path / "first/out/model.safetensors")
+def test_a_finished_job_is_continued(ran: tuple[Path, Result], continued: Path) -> None:
+    started = read_tensors(continued / "run/aggregator/initial.safetensors")
+    ended = read_tensors(ran[0] / "model.safetensors")
     assert all((started[name] == ended[name]).all() for name in ended)
 
 
