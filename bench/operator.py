@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import random
 import tempfile
 import threading
 import time
@@ -14,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from hack.federation.commands import run_kubectl
-from hack.federation.operators import GROUP, POLICY, ROOT, Federation, Operator
+from hack.federation.operators import GROUP, POLICY, ROOT, Federation, Operator, end_pod
 from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
@@ -50,7 +51,8 @@ def rows() -> Iterator[Row]:
             simulated_cluster(folder / "hospital", "hospital") as hospital,
         ):
             seconds = start_seconds(hub, hospital, folder / "start")
-        yield Row("apply to trainer pod, 20 sites, 95th percentile", seconds, "s", 1)
+            yield Row("apply to trainer pod, 20 sites, 95th percentile", seconds, "s", 1)
+            yield from shared_sites(hub, hospital, folder / "shared")
 
 
 def burst(plane: ControlPlane, folder: Path) -> Iterator[Row]:
@@ -102,12 +104,59 @@ def start_seconds(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> fl
     return sorted(seconds)[int(len(seconds) * 0.95)]
 
 
-def make_federation(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> Federation:
+def shared_sites(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> Iterator[Row]:
+    """Let 10 sites with one slot each approve 20 jobs in random order. A job ends once all its trainers run."""
+    federation, chance = make_federation(hub, hospital, folder, 1), random.Random(0)
+    policy = {"datasets": POLICY["datasets"], "approval": "manual"}
+    sites = [federation.invite(f"site-{number}", policy) for number in range(10)]
+    operator = federation.start_hub()
+    for site in sites:
+        federation.start_site(site)
+    wait_for_sites(operator, len(sites))
+    jobs = {f"job-{number}": chance.sample(sites, chance.randint(2, 5)) for number in range(20)}
+    for name, chosen in jobs.items():
+        federation.submit(name, chosen, resources={"memory": "1Gi"})
+    approvals = [(name, site) for name, chosen in jobs.items() for site in chosen]
+    for name, site in chance.sample(approvals, len(approvals)):
+        federation.approve(name, site)
+
+    left, seconds = dict(jobs), list[float]()
+    freed: dict[str, float] = {}
+    ends_at = time.perf_counter() + 600
+    while left and time.perf_counter() < ends_at:
+        pods = active_pods(hospital, "trainer")
+        for site in freed.keys() & {pod["metadata"]["namespace"] for pod in pods}:
+            seconds.append(time.perf_counter() - freed.pop(site))
+        for name, chosen in list(left.items()):
+            running = [pod for pod in pods if pod["metadata"]["name"].startswith(f"{name}-") and is_running(pod)]
+            if len(running) == len(chosen):
+                for pod in running:
+                    end_pod(hospital, pod, 0)
+                del left[name]
+                wanted = {site for others in left.values() for site in others}
+                freed |= dict.fromkeys(wanted.intersection(chosen), time.perf_counter())
+                break
+        time.sleep(0.1)
+    federation.stop()
+    yield Row("of 20 jobs at 10 sites with one slot, completed", len(jobs) - len(left), "jobs", len(jobs), True)
+    yield Row("free slot to next trainer pod, 95th percentile", sorted(seconds)[int(len(seconds) * 0.95)], "s", 5)
+
+
+def active_pods(plane: ControlPlane, component: str) -> list[dict[str, Any]]:
+    selectors = f"labelSelector=fedward.io/component={component}&fieldSelector=status.phase!=Succeeded"
+    return list(plane.request("GET", f"/api/v1/pods?{selectors}")["items"])
+
+
+def is_running(pod: dict[str, Any]) -> bool:
+    return pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]
+
+
+def make_federation(hub: ControlPlane, hospital: ControlPlane, folder: Path, number: int = 0) -> Federation:
     for plane in (hub, hospital):
         run_kubectl(plane, "apply", "-f", str(ROOT / "charts/common/files/crds"))
         run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all", "--timeout=30s")
     folder.mkdir()
-    return Federation(hub, hospital, folder, 0)
+    return Federation(hub, hospital, folder, number)
 
 
 @contextmanager

@@ -19,6 +19,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from fedward_cli.cluster.kubectl import apply
 from fedward_cli.cluster.sites import rights
+from fedward_operator import naming
 from fedward_protocol.pki import Authority, Identity, gateway_name
 from hack.federation.commands import kubectl_of
 from hack.federation.helm import roles
@@ -242,6 +243,24 @@ class Federation:
         changes = [{"op": "add", "path": f"/spec/{name}", "value": value} for name, value in fields.items()]
         path = f"{GROUP}/namespaces/{site}/sitepolicies/{site}"
         self.hospital.request("PATCH", path, changes, "application/json-patch+json")
+
+    def site_job(self, name: str, site: str) -> dict:
+        """Wait until a hospital has answered a job, and return its SiteJob there."""
+        path = f"{GROUP}/namespaces/{site}/sitejobs?labelSelector={naming.LABEL_JOB}={name}"
+
+        def answered() -> list[dict]:
+            return [each for each in self.hospital.request("GET", path)["items"] if "status" in each]
+
+        return wait_until(f"{site} has answered {name}", answered)[0]
+
+    def approve(self, name: str, site: str) -> None:
+        """Approve a job at a hospital, with the annotations that `fedward approve` writes."""
+        part = self.site_job(name, site)
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+        user = make(self.hospital, "/apis/authentication.k8s.io/v1/selfsubjectreviews", review)["status"]["userInfo"]
+        annotations = {naming.APPROVED: part["status"]["approvalDigest"], naming.APPROVER: user["username"]}
+        path = f"{GROUP}/namespaces/{site}/sitejobs/{part['metadata']['name']}"
+        self.hospital.patch(path, {"metadata": {"annotations": annotations}})
 
     def get(self, name: str) -> dict:
         """Read a FederatedJob."""

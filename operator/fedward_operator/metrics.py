@@ -39,6 +39,7 @@ _PROCESS: Gauges = {
 }
 _HUB: Gauges = {
     "job_state": ("1 for the current state of a job", (*_JOB, "state")),
+    "job_queue_position": ("A job's worst place in the queue of a site, while it waits for a slot", _JOB),
     "job_round": ("The open round", _JOB),
     "job_rounds": ("Rounds requested", _JOB),
     "job_created_timestamp_seconds": ("Creation time of a job", _JOB),
@@ -61,6 +62,7 @@ _SITE: Gauges = {
     "hub_connected": ("1 while the hub accepts the site's heartbeats", ()),
     "membership_not_after_timestamp_seconds": ("Expiry of the site's certificate", ()),
     "site_job_state": ("1 for the current state of the site's part in a job", (*_JOB, "state")),
+    "site_job_queue_position": ("A job's place among those that wait for a slot", _JOB),
     "policy_ready": ("1 if there is exactly one valid SitePolicy", ()),
     "dataset_cases": ("Cases found by the last inspection of a data set", ("dataset",)),
     "gpus_allowed": ("GPUs that the policy allows for all trainers together", ()),
@@ -169,6 +171,8 @@ def _job_samples(key: tuple[str, str], job: Mapping[str, Any]) -> Iterator[Sampl
     yield "job_sites_ready", key, sum(site["state"] in COUNTS for site in sites)
     if created := conditions.read_time(job["metadata"].get("creationTimestamp")):
         yield "job_created_timestamp_seconds", key, created.timestamp()
+    if "queuePosition" in status:
+        yield "job_queue_position", key, status["queuePosition"]
     if "score" in status:
         yield "job_score", (*key, job["spec"].get("evaluation", {}).get("metric") or "dice"), status["score"]
     for each in found:
@@ -190,6 +194,8 @@ def site_samples(
     for part in caches.site_jobs.values()[-_MAX_JOBS:]:
         key = part.spec["job"]["namespace"], part.spec["job"]["name"]
         yield "site_job_state", (*key, part.status.get("state", "Pending")), 1
+        if "queuePosition" in part.status:
+            yield "site_job_queue_position", key, part.status["queuePosition"]
     for dataset, count in cases.items():
         yield "dataset_cases", (dataset,), count
     yield "gpus_allowed", (), policy.gpus.count * policy.concurrency if policy and policy.gpus else 0

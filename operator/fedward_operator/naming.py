@@ -16,6 +16,7 @@ LABEL_SIDE = "fedward.io/side"
 
 HUB_UID = "fedward.io/hub-uid"
 HUB_GENERATION = "fedward.io/hub-generation"
+TURN = "fedward.io/turn"
 APPROVED = "fedward.io/approved-digest"
 APPROVER = "fedward.io/approved-by"
 """On SiteJobs at a hospital. The API server lets users write only their own name (sitejobs-approvals.yaml)."""

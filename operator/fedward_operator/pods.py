@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import Any
 
 from fedward_operator.naming import (
@@ -16,6 +17,8 @@ from fedward_operator.naming import (
     TRAINER_DIGEST,
 )
 from fedward_protocol.reasons import Reason, describe
+
+_OVERDUE = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +41,7 @@ class PodView:
         controller: uid of its Job.
         exhausted_node: the kubelet evicted it for lack of memory or disk.
         lost_with_node: its Job counts it as failed, although its node restarted or did not admit it.
+        gone_by: when the grace period of its deletion ends.
     """
 
     name: str
@@ -53,6 +57,21 @@ class PodView:
     controller: str = ""
     exhausted_node: bool = False
     lost_with_node: bool = False
+    gone_by: str | None = None
+
+    @property
+    def ended(self) -> bool:
+        return self.phase in ("Succeeded", "Failed")
+
+    def stranded_in_s(self, now: datetime) -> float | None:
+        """Return the seconds until a deleted pod is overdue, as on a dead node; None for any other pod."""
+        if self.gone_by is None or self.ended:
+            return None
+        return (datetime.fromisoformat(self.gone_by) + _OVERDUE - now).total_seconds()
+
+    def is_stranded(self, now: datetime) -> bool:
+        left_s = self.stranded_in_s(now)
+        return left_s is not None and left_s <= 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +131,7 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         controller=controller_of(metadata),
         exhausted_node=status.get("reason") == "Evicted" and not _was_rejected(status),
         lost_with_node=_is_lost_with_node(status),
+        gone_by=metadata.get("deletionTimestamp"),
     )
 
 
@@ -209,8 +229,7 @@ def diagnose(pods: Sequence[PodView], not_created: str | None) -> Problem | None
     """Return why a Job does not run, given its pods and why one could not be created; None if the newest runs."""
     if not pods:
         return explain_refusal(not_created) if not_created else None
-    ended = ("Failed", "Succeeded")
-    newest = max(pods, key=lambda pod: (pod.phase not in ended and not pod.deleting, pod.created, pod.name))
+    newest = max(pods, key=lambda pod: (not pod.ended and not pod.deleting, pod.created, pod.name))
     return newest.problem
 
 

@@ -134,6 +134,9 @@ def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Rec
     rounds = state.plan.rounds
     masking = state.masking
     if state.phase is Phase.WAITING:
+        if not state.plan.aggregation.is_secure:
+            # Having joined is enough, because sites whose windows do not overlap are never connected together.
+            away = {site: since for site, since in away.items() if state.sites[site].cases is None}
         verdict = start_training(_delivery(state, {}, away), rounds, state.opened_at, now)
         return _act_on(verdict, events.TrainingStarted(at=now), state)
     if state.tested is not None:

@@ -306,6 +306,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         bytes_down=connection.bytes_down,
         refusals=connection.refusals,
         evaluated_round=site.evaluated_round if site.metrics else None,
+        awaited=state.awaits(name),
     )
     if site.cases is not None:
         status.training_cases = site.cases.training

@@ -156,6 +156,18 @@ class JobState:
         is_open = self.phase is Phase.EVALUATING and self.tested is None
         return is_open and site not in self.evaluations and not self.plan.is_external(site)
 
+    def awaits(self, site: str) -> bool:
+        """Return whether a site has work that it can do while no other site is connected."""
+        if self.latest is None or self.sites[site].is_dismissed:
+            return False
+        if self.phase is Phase.EVALUATING:
+            return self.awaits_validation(site) or site in self.untested_sites
+        if self.plan.is_external(site) or self.plan.aggregation.is_secure:
+            return False
+        if self.phase is Phase.WAITING:
+            return self.sites[site].cases is None
+        return self.phase is Phase.TRAINING and site not in self.arrivals
+
     @property
     def can_aggregate(self) -> bool:
         """Whether the round is closed and, with secure aggregation, a quorum has posted what unmasks the sum."""

@@ -7,6 +7,7 @@ from hack.federation.commands import fedward, run_kubectl
 from hack.federation.operators import GROUP, POLICY, end_pod, grant, jobs, site_jobs, the_pod
 from hack.kube.waiting import wait_until
 
+from fedward_operator import naming
 from fedward_operator.diagnosis import diagnose
 
 pytestmark = pytest.mark.cluster
@@ -94,6 +95,37 @@ def test_a_job_waits_while_the_concurrency_limit_is_reached(federation):
     assert "brain" not in federation.wait_for_site("second", state="Waiting", reason="WaitingForTurn")["message"]
     end_pod(federation.hospital, the_pod(federation.hospital, north, "trainer"), 0)
     federation.wait_for_site("second", state="Training")
+
+
+def test_two_jobs_that_two_hospitals_approve_in_opposite_order_run_one_after_the_other(federation):
+    hospital = federation.hospital
+    sites = [federation.invite(name, {**POLICY, "approval": "manual", "concurrency": 1}) for name in ("north", "south")]
+    north, south = sites
+    federation.start_hub()
+    for site in sites:
+        federation.start_site(site)
+    for name in ("a", "b"):
+        federation.submit(name, sites)
+
+    def trainers():
+        return [name.partition("-")[0] for site in sites for name in jobs(hospital, site)]
+
+    federation.approve("a", north)
+    federation.approve("b", south)
+    for name, missing in (("a", south), ("b", north)):
+        expected = f"1 of 2 sites have admitted the job and the quorum is 2; waiting for {missing} (ApprovalPending)"
+        wait_until(expected, lambda n=name, e=expected: federation.condition(n, "Running").get("message") == e)
+    assert trainers() == []
+
+    federation.approve("b", north)
+    wait_until("b has both hospitals", trainers, is_it=lambda found: found == ["b", "b"])
+    federation.approve("a", south)
+    federation.wait_for("a", "Running", "True", "WaitingForTurn")
+    assert federation.get("a")["status"]["queuePosition"] == 1
+    assert f"running: {naming.site_job('b', federation.namespace)}" in str(federation.site_job("a", north)["status"])
+    for site in sites:
+        end_pod(hospital, the_pod(hospital, site, "trainer"), 0)
+    wait_until("a has both hospitals", trainers, is_it=lambda found: found.count("a") == 2)
 
 
 def test_the_doctor_warns_of_a_shortened_token(federation):

@@ -210,6 +210,7 @@ KINDS = (
             ("Round", ".status.progress"),
             ("Sites", ".status.participation"),
             ("Score", ".status.score"),
+            ("Queue", ".status.queuePosition"),
         ),
         wide=(
             ("Quorum", _condition("QuorumMet")),
@@ -261,7 +262,7 @@ KINDS = (
                 "attempt must not decrease": "self.spec.attempt >= oldSelf.spec.attempt",
             }
         },
-        columns=(("State", ".status.state"), ("From", ".spec.job.namespace")),
+        columns=(("State", ".status.state"), ("From", ".spec.job.namespace"), ("Queue", ".status.queuePosition")),
         wide=(
             ("Job", ".spec.job.name"),
             ("Attempt", ".spec.attempt"),

@@ -392,6 +392,10 @@ class FederatedJobStatus(Resource):
     progress: str = Field("", max_length=32, description="Current and total rounds: 7/30")
     participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
     state: CamelCase = Field("Pending", description="Reason of the condition Running")
+    stalled_since: Timestamp | None = Field(None, description="Since when too few trainers run for the job to advance")
+    queue_position: int | None = Field(
+        None, ge=1, description="Its worst place in the queue of a site, while it waits for a slot"
+    )
     metrics: dict[MetricName, float] | None = Field(
         None,
         max_length=MOST_JOB_METRICS,
@@ -477,6 +481,14 @@ class SiteJobSpec(Resource):
     backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of the trainer before it counts as failed")
 
 
+class Requeued(Resource):
+    """A job's move to the end of the hospital's queue, because its trainer did not start."""
+
+    reason: CamelCase = Field(description="State of the trainer at that time")
+    time: Timestamp = Field(description="When it moved")
+    behind: str = Field(max_length=64, description="Release time of the last job that runs before it")
+
+
 class SiteJobStatus(deprecated.SiteJobStatusFields):
     """The site's decision, and the state of its trainer."""
 
@@ -487,4 +499,7 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     approval_digest: Sha256 | None = Field(None, description="Digest of all that `fedward approve` has to approve")
     approval: Approval | None = Field(None, description="Who approved it; stays at the hospital")
     started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
+    stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
+    queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")
+    requeued: Requeued | None = Field(None, description="Set from a failed start until the trainer runs")
     conditions: Conditions = ()

@@ -1,6 +1,15 @@
 """Status conditions. The CLI imports this without the packages of the API client."""
 
-from fedward_operator.conditions.values import Finding, find, find_outcome, holds, join, read_time, show_time
+from fedward_operator.conditions.values import (
+    Finding,
+    find,
+    find_outcome,
+    holds,
+    is_admitted,
+    join,
+    read_time,
+    show_time,
+)
 from fedward_operator.conditions.writer import Object, StatusWriter, needs_event
 
 __all__ = [
@@ -10,6 +19,7 @@ __all__ = [
     "find",
     "find_outcome",
     "holds",
+    "is_admitted",
     "join",
     "needs_event",
     "read_time",

@@ -55,6 +55,12 @@ def holds(conditions: Iterable[Mapping[str, Any]], kind: str) -> bool:
     return condition is not None and condition["status"] == "True"
 
 
+def is_admitted(conditions: Iterable[Mapping[str, Any]]) -> bool:
+    """Return whether a SiteJob's hospital would run it, now or in its next window."""
+    admitted = find(conditions, "Admitted") or {}
+    return admitted.get("status") == "True" or admitted.get("reason") == "OutsideWindow"
+
+
 def find_outcome(conditions: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
     """Return the condition Completed or Failed of something that has ended."""
     ended = (each for each in conditions if each["type"] in ("Completed", "Failed") and each["status"] == "True")

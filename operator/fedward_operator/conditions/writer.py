@@ -23,7 +23,7 @@ _BUSY_S = 15.0
 _CHECK_AGAIN_S = 1.0
 
 _REPORTED = ("Admitted", "Running", "Degraded", "Tracked")
-_EXPECTED = ("Completed", "Suspended", "Starting", "WaitingForSites", "WaitingForTurn")
+_EXPECTED = ("Completed", "Suspended", "Starting", "WaitingForSites", "WaitingForRelease", "WaitingForTurn", "Yielded")
 _IN_A_ROUND = ("Training", "Aggregating")
 """A job alternates between these in every round, which is not worth an Event."""
 
@@ -53,17 +53,17 @@ class StatusWriter:
         self._client, self._kind, self._cache, self._is_busy, self._clock = client, kind, cache, is_busy, clock
         self._outdated_since: dict[str, float] = {}
 
-    async def update(self, about: Object, before: Object, after: Object) -> float | None:
+    async def update(self, about: Object, before: Object, after: Object, *, at_once: bool = False) -> float | None:
         """Write a status and its Events if they are due; else return after how many seconds they are.
 
-        `about` has namespace, name and uid of the object.
+        `about` has namespace, name and uid of the object. With `at_once` it does not wait for more changes.
         """
         if after != before:
             now = self._clock()
             since = self._outdated_since.setdefault(about["uid"], now)
             if self._is_busy() and now - since < _BUSY_S:
                 return _CHECK_AGAIN_S
-            if now - since < _SETTLE_S:
+            if now - since < _SETTLE_S and not at_once:
                 return since + _SETTLE_S - now
             await self.write(about, before, after)
         self._outdated_since.pop(about["uid"], None)

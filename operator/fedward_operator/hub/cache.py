@@ -15,6 +15,7 @@ from pydantic import ValidationError
 
 from fedward_operator import conditions, naming, pods
 from fedward_operator.api.site import FederatedSiteStatus
+from fedward_operator.api.turn import Turn, read_turn
 from fedward_operator.hub.children import (
     AGGREGATOR,
     PORT,
@@ -132,7 +133,14 @@ class SigningRequest:
 
 @dataclass(frozen=True, slots=True)
 class HubSiteJobView:
-    """A SiteJob in a site's namespace; `answered` is the attempt that the site's status is about."""
+    """A SiteJob in a site's namespace.
+
+    Attributes:
+        answered: the attempt that the site's status is about.
+        admitted: the site would run the job.
+        position: in the site's queue.
+        turn: None if release 0.2 wrote the SiteJob.
+    """
 
     namespace: str
     name: str
@@ -148,6 +156,10 @@ class HubSiteJobView:
     state: str
     reason: str
     message: str
+    admitted: bool = False
+    position: int | None = None
+    turn: Turn | None = None
+    created: str = ""
 
     @property
     def ended(self) -> bool:
@@ -230,6 +242,10 @@ def view_site_job(item: Mapping[str, Any]) -> HubSiteJobView:
         state=status.get("state", "Pending"),
         reason=running.get("reason", ""),
         message=status.get("message", ""),
+        admitted=conditions.is_admitted(status.get("conditions") or ()),
+        position=status.get("queuePosition"),
+        turn=read_turn(metadata.get("annotations") or {}),
+        created=metadata.get("creationTimestamp", ""),
     )
 
 

@@ -14,15 +14,17 @@ from pydantic import ValidationError
 from fedward_operator import naming
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.api.turn import Turn
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.hub import resources
 from fedward_operator.hub.aggregators import Aggregators
-from fedward_operator.hub.cache import HubCaches, network_policy_hash, own, service_content
+from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy_hash, own, service_content
 from fedward_operator.hub.certificates import HubAuthority
 from fedward_operator.hub.children import Manifest, Owner
 from fedward_operator.hub.decide import decide
 from fedward_operator.hub.observed import Decision, Observed, Stage
 from fedward_operator.hub.planner import Planner, PlanReference
+from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.settings import HubSettings
 from fedward_operator.hub.status import build_status, invalid_status
 from fedward_operator.hub.tracking import TrackerReconciler
@@ -93,7 +95,10 @@ class HubReconciler:
             # Record a plan, which makes the spec immutable, and an attempt before anything of them exists.
             started = build_status(seen, decision, digest)
             await self._writer.write(owner.metadata, status, started)
-        refused = None if isinstance(plan, Problem) else await self._apply_children(owner, job, spec, plan, decision)
+        standing = standing_of(seen) if decision.stage is Stage.RUNNING else Standing()
+        refused = None
+        if not isinstance(plan, Problem):
+            refused = await self._apply_children(owner, job, spec, plan, decision, standing.turns)
         not_tracked = await self._tracking.reconcile(owner, job, spec, decision)
         if refused is not None or not_tracked is not None:
             seen = replace(seen, refused=refused, tracker=self._tracking.observe(owner, not_tracked))
@@ -102,7 +107,8 @@ class HubReconciler:
         delayed_s = await self._writer.update(owner.metadata, status, after)
         await self._connect(owner, seen, decision)
         retry_s = _RETRY_REFUSED_S if refused or not_tracked else None
-        return min((each for each in (delayed_s, decision.again_s, retry_s) if each is not None), default=None)
+        timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s)
+        return min((each for each in timers_s if each is not None), default=None)
 
     def _observe(self, owner: Owner, job: Manifest, spec: FederatedJobSpec, plan: PlanReference | Problem) -> Observed:
         caches, now, attempt = self._caches, self._now(), job["status"].get("attempt", 0)
@@ -133,9 +139,16 @@ class HubReconciler:
         )
 
     async def _apply_children(
-        self, owner: Owner, job: Manifest, spec: FederatedJobSpec, plan: PlanReference, decision: Decision
+        self,
+        owner: Owner,
+        job: Manifest,
+        spec: FederatedJobSpec,
+        plan: PlanReference,
+        decision: Decision,
+        turns: Mapping[str, Turn],
     ) -> Problem | None:
         """Create, update and delete a job's objects; return why the API server refused that."""
+        await self._give_turns(owner, turns)
         if plan.lost is not None:
             return plan.lost
         try:
@@ -145,7 +158,7 @@ class HubReconciler:
                 claim = self._caches.claims.get((owner.namespace, naming.aggregator(owner.name)))
                 if claim is not None and claim.owner != owner.uid:
                     return Problem("VolumePending", "the volume of a deleted job with this name is being deleted")
-                await self._run(owner, spec, plan, decision.attempt, has_model="model" in job["status"])
+                await self._run(owner, spec, plan, decision.attempt, turns, has_model="model" in job["status"])
         except ApiError as error:
             if not error.is_final and not (error.is_gone and "namespace" in error.message):
                 raise
@@ -153,15 +166,32 @@ class HubReconciler:
             return _explain(error)
         return None
 
+    async def _give_turns(self, owner: Owner, turns: Mapping[str, Turn]) -> None:
+        """Patch the turns that have changed; applying a SiteJob would send its whole plan."""
+
+        async def give(part: HubSiteJobView) -> None:
+            changes = {"metadata": {"annotations": turns[part.site].annotations}}
+            self._caches.site_jobs.put(await self._client.patch(kinds.SITE_JOB, part.namespace, part.name, changes))
+
+        parts = (each for each in self._caches.site_jobs.of(owner.key) if each.owner == owner.uid and not each.deleting)
+        await _all([give(part) for part in parts if part.site in turns and part.turn != turns[part.site]])
+
     async def _run(
-        self, owner: Owner, spec: FederatedJobSpec, plan: PlanReference, attempt: int, *, has_model: bool
+        self,
+        owner: Owner,
+        spec: FederatedJobSpec,
+        plan: PlanReference,
+        attempt: int,
+        turns: Mapping[str, Turn],
+        *,
+        has_model: bool,
     ) -> None:
         caches, apply, name = self._caches, self._client.apply, naming.aggregator(owner.name)
         for old in caches.aggregators.of(owner.key):
             if old.attempt < attempt and not old.deleting:
                 await self._client.delete(kinds.JOB, old.namespace, old.name, old.uid)
         outdated = dict.fromkeys(self._outdated_sites(owner, plan, attempt), attempt)
-        writes = await self._site_job_writes(owner, spec, plan, outdated, suspend=False)
+        writes = await self._site_job_writes(owner, spec, plan, outdated, turns, suspend=False)
         if own(caches.claims, owner, name) is None:
             writes.append(apply(kinds.CLAIM, resources.claim(owner, self._settings), force=False))
             has_model = False
@@ -195,12 +225,21 @@ class HubReconciler:
                 yield site
 
     async def _site_job_writes(
-        self, owner: Owner, spec: FederatedJobSpec, plan: PlanReference, attempts: Mapping[str, int], *, suspend: bool
+        self,
+        owner: Owner,
+        spec: FederatedJobSpec,
+        plan: PlanReference,
+        attempts: Mapping[str, int],
+        turns: Mapping[str, Turn],
+        *,
+        suspend: bool,
     ) -> list[Coroutine[Any, Any, object]]:
         """Return the writes for the SiteJobs of these sites, each with its attempt."""
         plan_text = (await self._planner.text(owner, plan) if attempts else "", plan.digest)
         manifests = (
-            resources.site_job(owner, spec, site, plan_text, self._settings, attempt=attempt, suspend=suspend)
+            resources.site_job(
+                owner, spec, site, plan_text, self._settings, attempt=attempt, suspend=suspend, turn=turns.get(site)
+            )
             for site, attempt in attempts.items()
         )
         return [self._client.apply(kinds.SITE_JOB, manifest) for manifest in manifests]
@@ -213,7 +252,7 @@ class HubReconciler:
             for each in site_jobs
             if not (each.suspend or each.deleting or (keep_ended and each.ended))
         }
-        writes = await self._site_job_writes(owner, spec, plan, running, suspend=True)
+        writes = await self._site_job_writes(owner, spec, plan, running, {}, suspend=True)
         writes += [
             self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
             for each in self._caches.aggregators.of(owner.key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.api.turn import Turn
 from fedward_operator.hub.children import (
     AGGREGATOR,
     PORT,
@@ -158,6 +159,7 @@ def site_job(
     *,
     attempt: int,
     suspend: bool,
+    turn: Turn | None = None,
 ) -> Manifest:
     """Return the SiteJob of one site; `plan` is its text and digest."""
     text, digest = plan
@@ -184,5 +186,6 @@ def site_job(
         "namespace": naming.site_namespace(site),
         "name": naming.site_job(owner.name, owner.namespace),
         "labels": {**owner_labels(owner), naming.LABEL_SIDE: "hub"},
+        "annotations": (turn or Turn()).annotations,
     }
     return kinds.SITE_JOB.manifest(metadata, spec=document)

@@ -23,6 +23,7 @@ from fedward_operator.conditions import Finding, find
 from fedward_operator.hub.children import Manifest
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
 from fedward_operator.hub.planning import evaluation_of
+from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.plan.evaluation import name_of_mean, training_sites
@@ -81,7 +82,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     before_sites = {site["name"]: site for site in before.get("sites") or ()}
     reported = {site.name: site for site in progress.sites} if progress else {}
     sites = [_site(seen, stage, name, before_sites.get(name, {}), reported.get(name)) for name in seen.sites or ()]
-    state = _state(seen, decision)
+    standing = standing_of(seen) if stage is Stage.RUNNING else Standing()
+    state = _state(seen, decision, standing)
     # None instead of an empty map, which server-side apply would turn into an invalid null.
     metrics = (_shown(progress.metrics, seen.spec, MOST_JOB_METRICS) if progress else before.get("metrics")) or None
     completed_before = conditions.holds(before.get("conditions") or (), "Completed")
@@ -93,7 +95,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         start_time = start_time or conditions.show_time(seen.now)
     elif stage is Stage.SUSPENDED:
         start_time = None
-    findings = list(_findings(seen, decision, state, sites))
+    findings = list(_findings(seen, decision, standing, sites))
     document: Status = {
         "observedGeneration": seen.generation,
         "planDigest": plan_digest,
@@ -110,6 +112,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,
+        "stalledSince": conditions.show_time(standing.stalled_since) if standing.stalled_since else None,
+        "queuePosition": standing.position,
         "sites": sites,
         "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
     }
@@ -162,13 +166,15 @@ def invalid_status(job: Manifest, error: ValidationError, now: datetime) -> Stat
     return {**job["status"], "state": "SpecInvalid", "observedGeneration": generation, "conditions": joined}
 
 
-def _state(seen: Observed, decision: Decision) -> str:
+def _state(seen: Observed, decision: Decision, standing: Standing) -> str:
     if decision.stage is Stage.WAITING:
         return "WaitingForSites"
     if decision.stage is not Stage.RUNNING:
         return decision.stage.name.capitalize()
     if decision.why is not None:
         return decision.why.reason
+    if standing.waits_for is not None:
+        return standing.waits_for.reason
     if seen.progress is None:
         return "Starting"
     return "WaitingForQuorum" if seen.progress.state == "Waiting" else seen.progress.state
@@ -212,7 +218,10 @@ def _site_state(
     site_job = seen.site_jobs.get(name)
     if site_job is not None and site_job.answered == site_job.attempt:
         state, reason, message = site_job.state, site_job.reason, site_job.message
-    if stage is Stage.RUNNING and progress and progress.state != "Absent" and state not in _UNAVAILABLE:
+    # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason says more.
+    has_no_slot = state == "Waiting" and progress is not None and progress.state == "Lost"
+    is_known = progress is not None and progress.state != "Absent" and not has_no_slot
+    if stage is Stage.RUNNING and progress and is_known and state not in _UNAVAILABLE:
         state, reason = progress.state, progress.reason
     elif progress is None and before and stage in ENDED and state == "Pending":
         state = before["state"]
@@ -221,14 +230,14 @@ def _site_state(
     return state, reason, message
 
 
-def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[Status]) -> Iterator[Finding]:
+def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Sequence[Status]) -> Iterator[Finding]:
     stage, why = decision.stage, decision.why
     if seen.sites is not None:
         yield Finding("Admitted", True, "Planned", f"the plan is made for {len(seen.sites)} sites")
     else:
         yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
-    message = _explain(seen, decision) + _note_on_score(seen)
-    yield Finding("Running", stage is Stage.RUNNING and why is None, state, message)
+    message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
+    yield Finding("Running", stage is Stage.RUNNING and why is None, _state(seen, decision, standing), message)
     yield _quorum(seen, stage, sites)
     yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)
     outcome = why or Problem(stage.name.capitalize(), "")
@@ -248,9 +257,9 @@ def _findings(seen: Observed, decision: Decision, state: str, sites: Sequence[St
         yield tracked
 
 
-def _explain(seen: Observed, decision: Decision) -> str:
-    if decision.why is not None:
-        return decision.why.message
+def _explain(seen: Observed, why: Problem | None) -> str:
+    if why is not None:
+        return why.message
     if seen.progress is None:
         return "the aggregator is starting"
     absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent")

@@ -218,7 +218,10 @@ def find_approval(job: SiteJobView, spec: SiteJobSpec, now: datetime | None = No
 
 
 def select(concurrency: int, candidates: Sequence[tuple[str, bool]]) -> set[str]:
-    """Return which jobs may run at once, given names and whether each is running, the oldest first."""
+    """Return which jobs may run at once, given names and whether each is running, the oldest first.
+
+    Kept for programs of 0.2. The operator uses `queue.allocate`, which also follows the hub's order.
+    """
     ordered = sorted(candidates, key=lambda candidate: not candidate[1])
     return {name for name, _ in ordered[:concurrency]}
 

@@ -52,7 +52,7 @@ class SiteCaches:
         queue_mirror: Callable[[str], None],
         queue_policy: Callable[[str], None],
     ) -> None:
-        self._queue_site_job, self._queue_mirror, self._queue_policy = queue_site_job, queue_mirror, queue_policy
+        self.queue_site_job, self._queue_mirror, self._queue_policy = queue_site_job, queue_mirror, queue_policy
 
         def site_job_changed(key: Key, _: object) -> None:
             queue_site_job(key[1])
@@ -68,8 +68,6 @@ class SiteCaches:
 
         def trainer_changed(_: Key, job: pods.JobView) -> None:
             queue_site_job(job.owner)
-            if job.ended or job.deleting:
-                self.queue_all()  # another job may run now
 
         def pod_refused(_: Key, refusal: pods.Refusal) -> None:
             if (job := self.trainers.get(refusal.job)) is not None:
@@ -112,7 +110,7 @@ class SiteCaches:
 
     def queue_all(self) -> None:
         for _, name in self.site_jobs:
-            self._queue_site_job(name)
+            self.queue_site_job(name)
         self.queue_policies()
 
 

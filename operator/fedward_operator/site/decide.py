@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any
@@ -17,11 +17,19 @@ from fedward_operator.site.admission import (
     Rejected,
     Verdict,
 )
+from fedward_operator.site.queue import Place
 from fedward_protocol.reasons import Reason
 
 RETRY_REFUSED_S = 30.0
 _REPLACE_AFTER = timedelta(minutes=1)
 _EVICTIONS_WITHIN = timedelta(days=1)
+
+WITHOUT_SLOT = {
+    "WaitingForTurn": "other jobs are running",
+    "Yielded": "the job cannot advance without other sites, so another job has its slot until it can",
+    "Requeued": "the trainer did not start, so other jobs run first",
+}
+"""What the hub receives about a job that waits for a slot, by reason."""
 
 
 class SiteJobStage(Enum):
@@ -44,6 +52,7 @@ class ObservedSiteJob:
         trainer: Job of the current attempt.
         not_created: why Kubernetes created no pod for it.
         refused: why the API server refused an object.
+        place: where it stands if it is not selected.
     """
 
     spec: SiteJobSpec
@@ -56,6 +65,7 @@ class ObservedSiteJob:
     not_created: str | None
     refused: Problem | None
     now: datetime
+    place: Place = field(default_factory=Place)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +90,19 @@ def decide(seen: ObservedSiteJob) -> SiteJobDecision:
             return SiteJobDecision(SiteJobStage.WAITING, Problem(reason, message), seconds)
         case Admitted(seconds=seconds):
             if not seen.is_selected:
-                return SiteJobDecision(
-                    SiteJobStage.WAITING, Problem("WaitingForTurn", "other jobs are running"), RETRY_REFUSED_S
-                )
+                return SiteJobDecision(SiteJobStage.WAITING, _without_slot(seen), seconds)
             return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
+
+
+def _without_slot(seen: ObservedSiteJob) -> Problem:
+    place = seen.place
+    reason = place.reason or "WaitingForTurn"
+    if reason not in WITHOUT_SLOT:
+        return Problem(reason, "the hub releases the job once enough sites have admitted it")
+    message = WITHOUT_SLOT[reason]
+    if place.holders:
+        message += f"; running: {', '.join(place.holders)}"
+    return Problem(reason, message)
 
 
 def find_outcome(status: Mapping[str, Any], attempt: int) -> Mapping[str, Any] | None:

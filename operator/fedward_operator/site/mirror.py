@@ -9,12 +9,13 @@ from fedward_operator import conditions, naming
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.site.cache import SiteCaches, SiteSettings
+from fedward_operator.site.decide import WITHOUT_SLOT
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol.reasons import Reason, describe
 
 _FIELDS = ("attempt", "state", "approvalDigest", "startedAt")
 _CONDITION_FIELDS = ("type", "status", "reason", "lastTransitionTime")
-_FIXED_SENTENCES = ("Suspended", "WaitingForTurn", "Completed", "NodeRestarted", "EvictedTooOften")
+_FIXED_SENTENCES = ("Suspended", "WaitingForRelease", "Completed", "NodeRestarted", "EvictedTooOften")
 """Reasons whose message the reconciler writes without any text from the cluster."""
 _WITHHELD = "the details stay at the hospital, in kubectl describe sjob"
 
@@ -40,6 +41,8 @@ def status_for_hub(status: Mapping[str, Any], generation: int) -> dict[str, Any]
 def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -> str:
     reason = condition["reason"]
     message: str = condition.get("message", "")
+    if reason in WITHOUT_SLOT:
+        return WITHOUT_SLOT[reason]  # without the names of the other jobs
     # The admission rules write their messages for the researcher, from the job and the policy alone.
     if not message or message == verdict.get("message") or reason in _FIXED_SENTENCES:
         return message
@@ -62,24 +65,27 @@ class Mirror:
             if not copy.deleting:
                 await self._client.delete(kinds.SITE_JOB, self._namespace, name, copy.uid)
         elif source is not None:
-            if copy is None or copy.hub_generation != source.generation:
+            if copy is None or (copy.hub_generation, copy.turn) != (source.generation, source.turn):
                 await self._copy_spec(source)
             elif copy.status.get("observedGeneration") == copy.generation:
                 await self._copy_status(source, copy)
 
     async def _copy_spec(self, source: SiteJobView) -> None:
         labels = {name: value for name, value in source.labels.items() if name.startswith("fedward.io/")}
+        annotations = {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)}
         metadata = {
             "namespace": self._namespace,
             "name": source.name,
             "labels": labels | {naming.LABEL_SIDE: "site"},
-            "annotations": {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)},
+            "annotations": annotations | (source.turn.annotations if source.turn else {}),
         }
         manifest = kinds.SITE_JOB.manifest(metadata, spec=source.spec)
         self._caches.site_jobs.put(await self._client.apply(kinds.SITE_JOB, manifest))
 
     async def _copy_status(self, source: SiteJobView, copy: SiteJobView) -> None:
         status = status_for_hub(copy.status, copy.hub_generation)
+        if source.turn is not None and "queuePosition" in copy.status:  # a hub of 0.2 refuses the field
+            status["queuePosition"] = copy.status["queuePosition"]
         if status == source.status:
             return
         metadata = {"namespace": self._hub_namespace, "name": source.name, "uid": source.uid}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -27,7 +27,6 @@ from fedward_operator.site.admission import (
     admit,
     approval_digest,
     find_approval,
-    select,
 )
 from fedward_operator.site.cache import SiteCaches, SiteSettings
 from fedward_operator.site.decide import (
@@ -40,6 +39,7 @@ from fedward_operator.site.decide import (
 )
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
 from fedward_operator.site.network_policies import keep_network_policies
+from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.status import build_status
 from fedward_operator.site.views import SiteJobView
 
@@ -56,8 +56,6 @@ __all__ = [
 ]
 
 _log = logging.getLogger(__name__)
-_BLOCKED = ("AdmissionRefused", "NotCreated", "JobTokenTooLong")
-"""States of jobs whose trainer cannot be created; other jobs need not wait for them."""
 
 
 class SiteJobReconciler:
@@ -74,6 +72,8 @@ class SiteJobReconciler:
     ) -> None:
         self._client, self._caches, self._key, self._settings, self._now = client, caches, key, settings, now
         self._writer = writer
+        self._last_places: dict[str, Place] = {}
+        self._last_occupants: set[str] = set()
 
     def policy(self) -> SitePolicySpec | None:
         found = self._caches.policies.values()
@@ -85,9 +85,16 @@ class SiteJobReconciler:
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a SiteJob; return the seconds after which to do so again."""
         job = self._caches.site_jobs.get((self._settings.namespace, name))
-        if job is None or job.deleting:
-            return None
-        spec, policy = SiteJobSpec.model_validate(job.spec), self.policy()
+        policy = self.policy()
+        try:
+            if job is None or job.deleting:
+                return min(self._deadlines_s(name, {}), default=None)
+            return await self._reconcile(job, policy)
+        finally:
+            self._queue_others(policy)
+
+    async def _reconcile(self, job: SiteJobView, policy: SitePolicySpec | None) -> float | None:
+        name, spec = job.name, SiteJobSpec.model_validate(job.spec)
         seen = self._observe(job, spec, policy)
         decision = decide(seen)
         if policy is not None and isinstance(seen.verdict, Admitted) and decision.stage is SiteJobStage.RUNNING:
@@ -103,12 +110,23 @@ class SiteJobReconciler:
             await self._stop(name)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
         about = {"namespace": self._settings.namespace, "name": name, "uid": job.uid}
-        delayed_s = await self._writer.update(about, job.status, status)
+        # All sites of a job wait for this one's admission.
+        is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(
+            job.status.get("conditions") or ()
+        )
+        delayed_s = await self._writer.update(about, job.status, status, at_once=is_news)
         retry_s = RETRY_REFUSED_S if seen.refused else None
         token = self._caches.tokens.get((self._settings.namespace, naming.job_token(name)))
         if token is not None and decision.stage is SiteJobStage.RUNNING and retry_s is None:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
-        return min((each for each in (delayed_s, decision.again_s, retry_s) if each is not None), default=None)
+        timers_s = [each for each in (delayed_s, decision.again_s, retry_s) if each is not None]
+        return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    def _deadlines_s(self, name: str, status: Mapping[str, Any]) -> list[float]:
+        """Return the seconds until a job stops holding a slot although no object changes."""
+        now = self._now()
+        left_s = [patience_left_s(status, now), *(pod.stranded_in_s(now) for pod in self._caches.pods.of(name))]
+        return [each for each in left_s if each is not None and each > 0]
 
     def _observe(
         self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec | None, refused: Problem | None = None
@@ -116,17 +134,19 @@ class SiteJobReconciler:
         caches, now = self._caches, self._now()
         trainer = caches.trainer_of(job)
         refusals = caches.refusals.of((trainer.namespace, trainer.name)) if trainer else []
+        place = self._places(policy, now, job.name).get(job.name, Place("WaitingForTurn"))
         return ObservedSiteJob(
             spec=spec,
             generation=job.generation,
             status=job.status,
             verdict=self._admit(job, spec, policy, now),
-            is_selected=policy is not None and job.name in select(policy.concurrency, list(self._candidates(job.name))),
+            is_selected=place.reason is None,
             trainer=trainer,
             pods=[pod for pod in caches.pods.of(job.name) if pod.attempt == spec.attempt],
             not_created=refusals[-1].message if refusals else None,
             refused=refused,
             now=now,
+            place=place,
         )
 
     def _admit(self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> Verdict:
@@ -137,19 +157,33 @@ class SiteJobReconciler:
             return Pending("MultipleSitePolicies", "the hospital has several SitePolicies")
         return admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
 
-    def _candidates(self, name: str) -> Iterator[tuple[str, bool]]:
-        """Return the jobs that are running or may run, the oldest first."""
-        for job in sorted(self._caches.site_jobs.values(), key=lambda job: (job.created, job.name)):
-            is_running = any(not trainer.ended for trainer in self._caches.trainers.of(job.name))
-            admitted = conditions.find(job.status.get("conditions") or (), "Admitted") or {}
-            # The window opens for all jobs at once, and the oldest is next.
-            is_admitted = admitted.get("status") == "True" or admitted.get("reason") == "OutsideWindow"
-            trainer = self._caches.trainer_of(job)
-            has_ended = find_outcome(job.status, job.spec["attempt"]) or (trainer is not None and trainer.ended)
-            is_over = has_ended or job.spec.get("suspend") or job.deleting
-            can_run = is_admitted and job.status.get("state") not in _BLOCKED
-            if is_running or ((can_run or job.name == name) and not is_over):
-                yield job.name, is_running
+    def _places(self, policy: SitePolicySpec | None, now: datetime, admitted: str | None = None) -> dict[str, Place]:
+        """Return the places of the jobs that may run by their statuses, and of one whose status may be outdated."""
+        candidates = []
+        for job in self._caches.site_jobs.values():
+            attempt, trainer = job.spec["attempt"], self._caches.trainer_of(job)
+            has_ended = find_outcome(job.status, attempt) or (trainer is not None and trainer.complete)
+            if has_ended or job.spec.get("suspend") or job.deleting:
+                continue
+            if job.name == admitted or conditions.is_admitted(job.status.get("conditions") or ()):
+                status = job.status if job.status.get("attempt", attempt) == attempt else {}
+                candidates.append(Candidate(job.name, job.created, job.turn, trainer is not None, status))
+        return allocate(policy.concurrency, candidates, now) if policy else {}
+
+    def _occupants(self) -> set[str]:
+        """Return the SiteJobs that use a slot. A deleted trainer does until its pod has stopped."""
+        now = self._now()
+        trainers = {each.owner for each in self._caches.trainers.values() if not each.ended}
+        return trainers | {pod.owner for pod in self._caches.pods.values() if not (pod.ended or pod.is_stranded(now))}
+
+    def _queue_others(self, policy: SitePolicySpec | None) -> None:
+        """Queue the jobs whose place has changed, and those for which a slot has become free."""
+        places, occupants = self._places(policy, self._now()), self._occupants()
+        has_freed = bool(self._last_occupants - occupants)
+        for name, place in places.items():
+            if place != self._last_places.get(name) or (has_freed and place.reason is None):
+                self._caches.queue_site_job(name)
+        self._last_places, self._last_occupants = places, occupants
 
     async def _run(
         self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted
@@ -176,7 +210,9 @@ class SiteJobReconciler:
             if volume and state is None:
                 claim = resources.state_claim(job, volume, settings)
                 writes.append(self._apply("claims", kinds.CLAIM, claim))
-            if not any(each.attempt == spec.attempt for each in trainers):
+            occupants = self._occupants()
+            has_room = job.name not in occupants and len(occupants) < policy.concurrency
+            if has_room and not any(each.attempt == spec.attempt for each in trainers):
                 writes.append(self._start(resources.trainer_job(job, spec, admitted, policy, basis, settings)))
             await asyncio.gather(*writes)
         except ValueError as error:

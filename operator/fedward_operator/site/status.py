@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fedward_operator import conditions
@@ -14,31 +14,43 @@ from fedward_operator.site.admission import (
     Pending,
     Rejected,
 )
-from fedward_operator.site.decide import ObservedSiteJob, SiteJobDecision, SiteJobStage
+from fedward_operator.site.decide import WITHOUT_SLOT, ObservedSiteJob, SiteJobDecision, SiteJobStage
 from fedward_protocol.job_token import Approval
 
 
 def build_status(
     seen: ObservedSiteJob, decision: SiteJobDecision, approval_digest: str, approval: Approval | None
 ) -> dict[str, Any]:
-    before, reason = seen.status, decision.reason
-    started = before.get("startedAt") if before.get("attempt") == seen.spec.attempt else None
+    before, reason, state = seen.status, decision.reason, _state(seen, decision)
+    of_attempt = before if before.get("attempt") == seen.spec.attempt else {}
+    started = of_attempt.get("startedAt")
     if decision.stage is SiteJobStage.RUNNING and started is None:
         started = conditions.show_time(seen.now)
+    is_stalled = decision.stage is SiteJobStage.RUNNING and state != "Training"
+    is_queued = reason is not None and reason.reason in WITHOUT_SLOT
     findings = tuple(_conditions(seen, decision))
     document = {
         "observedGeneration": seen.generation,
         "attempt": seen.spec.attempt,
-        "state": _state(seen, decision),
+        "state": state,
         "message": reason.message[:2048] if reason else "",
         "approvalDigest": approval_digest,
         "approval": approval,
         "approvedDigest": approval_digest if approval else None,
         "startedAt": started,
+        "stalledSince": of_attempt.get("stalledSince", conditions.show_time(seen.now)) if is_stalled else None,
+        "queuePosition": seen.place.position if is_queued else None,
+        "requeued": None if state == "Training" else _requeued(seen, of_attempt),
         "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
     }
     status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
     return status.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+
+def _requeued(seen: ObservedSiteJob, before: Mapping[str, Any]) -> Any:
+    if seen.is_selected or seen.place.behind is None:
+        return before.get("requeued")
+    return {"reason": before["state"], "time": conditions.show_time(seen.now), "behind": seen.place.behind}
 
 
 def _state(seen: ObservedSiteJob, decision: SiteJobDecision) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from fedward_operator import naming
+from fedward_operator.api.turn import Turn, read_turn
 from fedward_operator.pods import PodView, controller_of, view_pod
 
 Object = Mapping[str, Any]
@@ -19,6 +20,7 @@ class SiteJobView:
     Attributes:
         hub_uid, hub_generation: of the SiteJob at the hub that this one mirrors.
         approved, approver: the digest that a person approved, and the person's user name.
+        turn: None if the hub gives no turns.
     """
 
     name: str
@@ -33,6 +35,7 @@ class SiteJobView:
     hub_generation: int = 0
     approved: str | None = None
     approver: str = ""
+    turn: Turn | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +76,7 @@ def view_site_job(item: Object) -> SiteJobView:
         hub_generation=int(annotations.get(naming.HUB_GENERATION, 0)),
         approved=annotations.get(naming.APPROVED),
         approver=annotations.get(naming.APPROVER, "")[:256],
+        turn=read_turn(annotations),
     )
 
 

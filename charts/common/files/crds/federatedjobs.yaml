@@ -34,6 +34,9 @@ spec:
     - name: Score
       type: string
       jsonPath: .status.score
+    - name: Queue
+      type: string
+      jsonPath: .status.queuePosition
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -1078,6 +1081,14 @@ spec:
                 description: Reason of the condition Running
                 default: Pending
                 pattern: ^[A-Za-z]{1,64}$
+              stalledSince:
+                type: string
+                description: Since when too few trainers run for the job to advance
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              queuePosition:
+                type: integer
+                description: Its worst place in the queue of a site, while it waits for a slot
+                minimum: 1
               metrics:
                 type: object
                 description: Over the validation cases of all sites, of the last evaluated model

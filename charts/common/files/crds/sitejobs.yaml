@@ -28,6 +28,9 @@ spec:
     - name: From
       type: string
       jsonPath: .spec.job.namespace
+    - name: Queue
+      type: string
+      jsonPath: .status.queuePosition
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -272,6 +275,34 @@ spec:
                 type: string
                 description: When this attempt's trainer was created
                 pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              stalledSince:
+                type: string
+                description: Since when the job has a slot and no running trainer
+                pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+              queuePosition:
+                type: integer
+                description: Its place among the jobs that wait for a slot
+                minimum: 1
+              requeued:
+                type: object
+                description: Set from a failed start until the trainer runs
+                required:
+                - reason
+                - time
+                - behind
+                properties:
+                  reason:
+                    type: string
+                    description: State of the trainer at that time
+                    pattern: ^[A-Za-z]{1,64}$
+                  time:
+                    type: string
+                    description: When it moved
+                    pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}(\.[0-9]{1,9})?Z$
+                  behind:
+                    type: string
+                    description: Release time of the last job that runs before it
+                    maxLength: 64
               conditions:
                 type: array
                 description: Conditions

@@ -43,6 +43,7 @@ def site_job(site, attempt=1, answered=None, state="Pending", reason="", message
         state=state,
         reason=reason,
         message=message,
+        admitted=state not in ("Pending", "Refused") and reason != "ApprovalPending",
     )
 
 

@@ -118,6 +118,12 @@ def trainer(attempt, owner, **status):
     return {**stored({"metadata": metadata}), "status": status}
 
 
+def trainer_pod(phase, metadata=None, **status):
+    labels = {"fedward.io/site-job": "brain", "fedward.io/attempt": "1"}
+    metadata = {"namespace": "fedward", "name": "brain-1-x", "labels": labels, **(metadata or {})}
+    return stored({"metadata": metadata, "spec": {"nodeName": "gpu-7"}, "status": {"phase": phase, **status}})
+
+
 COMPLETE = {"conditions": [{"type": "Complete", "status": "True"}]}
 
 
@@ -146,6 +152,7 @@ async def test_a_job_applied_again_waits_for_the_deletion_of_the_old_state(cache
     await site.reconcile("brain")
     assert api.kinds() == []
     caches.claims.drop(("fedward", claim))
+    caches.site_jobs.put(resource("brain", site_job(), uid="new"))
     await site.reconcile("brain")
     assert {"PersistentVolumeClaim", "Job"} <= set(api.kinds())
 
@@ -160,6 +167,7 @@ async def test_the_next_job_starts_as_soon_as_a_trainer_has_ended(caches):
     await site.reconcile("next")
     assert api.kinds().count("Job") == 0
     caches.trainers.put(trainer(1, "first", **COMPLETE))
+    caches.site_jobs.put(resource("next", site_job(), creationTimestamp="2026-03-04T13:00:00Z"))
     await site.reconcile("next")
     assert api.kinds().count("Job") == 1
 
@@ -181,9 +189,20 @@ async def test_the_oldest_job_that_can_run_is_next(caches, status, starts):
     assert api.kinds().count("Job") == starts
 
 
+@pytest.mark.parametrize(("gone_by", "starts"), [("2026-03-04T12:01:00Z", False), ("2026-03-04T11:00:00Z", True)])
+async def test_a_deleted_trainer_uses_its_slot_until_it_has_stopped_or_is_overdue(caches, gone_by, starts):
+    api = Api()
+    caches.policies.put(resource("policy", policy(concurrency=1)))
+    caches.pods.put(trainer_pod("Running", {"deletionTimestamp": gone_by}))
+    caches.site_jobs.put(resource("next", site_job()))
+    await reconciler(api, caches).reconcile("next")
+    assert api.kinds().count("Job") == starts
+
+
 async def test_a_job_token_is_renewed_in_time(caches):
     caches.policies.put(resource("policy", policy()))
     site, again_s = reconciler(Api(), caches), 0
+    caches.pods.put(trainer_pod("Running", conditions=[{"type": "Ready", "status": "True"}]))
     while again_s is not None and again_s < 1:  # until the status is written
         caches.site_jobs.put(resource("brain", site_job()))
         again_s = await site.reconcile("brain")

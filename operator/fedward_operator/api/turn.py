@@ -1,0 +1,47 @@
+"""A job's turn at a site, which the hub writes as an annotation of the SiteJob.
+
+It is not in the spec, because sites of 0.2 cannot store a spec with unknown fields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import StrEnum
+
+from pydantic import ConfigDict, Field, ValidationError
+
+from fedward_operator import naming
+from fedward_operator.api.common import Resource
+
+
+class Demand(StrEnum):
+    """How much a job needs a site's trainer."""
+
+    NONE = "none"
+    """Too few sites have admitted the job, so no trainer may run."""
+    STANDBY = "standby"
+    """The job cannot advance with this trainer, which runs only while no other job needs its slot."""
+    NEEDED = "needed"
+    FINISHING = "finishing"
+    """The final evaluation is open. It ends at a deadline and cannot be repeated, so it comes first."""
+
+
+class Turn(Resource):
+    """The hub's request to a site's queue. The hospital's policy takes precedence."""
+
+    model_config = ConfigDict(extra="ignore")  # the hub may have a newer version
+
+    demand: Demand = Field(Demand.NONE, description="How much the job needs the site's trainer")
+    order: str = Field("", max_length=64, description="When the hub released the job; the same at all sites")
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        return {naming.TURN: self.model_dump_json(exclude_defaults=True)}
+
+
+def read_turn(annotations: Mapping[str, str]) -> Turn | None:
+    """Return a SiteJob's turn; None if its hub gives no turns that this release can read."""
+    try:
+        return Turn.model_validate_json(annotations.get(naming.TURN, ""))
+    except ValidationError:
+        return None

@@ -1,0 +1,130 @@
+"""Decide when a job is released to its sites, and which of their trainers it needs. Nothing here reads or writes.
+
+A job is released once a quorum has admitted it, and all sites serve released jobs in that order (`site/queue.py`).
+A job keeps a site's slot only while a quorum is training or the aggregator awaits that site's work. So whoever holds a
+slot advances, and the job that was released first gets every slot that it can use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+
+from fedward_operator import conditions
+from fedward_operator.api.job import quorum_of
+from fedward_operator.api.turn import Demand, Turn
+from fedward_operator.hub.observed import Observed
+from fedward_operator.pods import Problem
+from fedward_protocol.plan.evaluation import training_sites
+
+PATIENCE = timedelta(minutes=2)
+"""How long a job that cannot advance keeps its slots, so that a restart of a pod does not cost it a round's work."""
+
+_ENDING = ("Evaluating", "Completed")
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """A job's standing in the queues of its sites.
+
+    Attributes:
+        turns: by site.
+        stalled_since: since when a released job has too few trainers to advance.
+        waits_for: what keeps the job from advancing, if that is admission, a slot or a repair.
+        position: its worst place in a site's queue, if it waits for a slot.
+        again_s: when the turns change if nothing else does.
+    """
+
+    turns: Mapping[str, Turn] = field(default_factory=dict)
+    stalled_since: datetime | None = None
+    waits_for: Problem | None = None
+    position: int | None = None
+    again_s: float | None = None
+
+
+def standing_of(seen: Observed) -> Standing:
+    """Return the standing of a job that runs."""
+    sites = seen.sites or ()
+    training = training_sites(sites, seen.spec.evaluation)
+    quorum = quorum_of(seen.spec.rounds, len(training))
+    admitting = [site for site in training if _has_admitted(seen, site)]
+    order = _order(seen)
+    if order is None and len(admitting) < quorum:
+        return Standing(dict.fromkeys(sites, Turn()), waits_for=_waits_for(seen, training, admitting, quorum))
+
+    stalled_since = _stalled_since(seen, admitting, quorum)
+    left_s = (stalled_since + PATIENCE - seen.now).total_seconds() if stalled_since else None
+    gives_way = left_s is not None and left_s <= 0
+    waits_for = _waits_for(seen, training, admitting, quorum) if stalled_since else None
+    if gives_way and len(admitting) < quorum and not _is_ending(seen):
+        return Standing(dict.fromkeys(sites, Turn()), waits_for=waits_for)
+
+    order = order or seen.now.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
+    awaited = {site.name for site in seen.progress.sites if site.awaited} if seen.progress and _serves(seen) else set()
+    wanted = Demand.FINISHING if _is_ending(seen) else Demand.NEEDED
+    turns = {}
+    for site in sites:
+        takes_part = site in training or _is_ending(seen)
+        is_needed = site in awaited or (takes_part and not gives_way)
+        turns[site] = Turn(demand=wanted if is_needed else Demand.STANDBY, order=order)
+    positions = (part.position for part in seen.site_jobs.values() if part.position is not None)
+    position = max(positions, default=None) if stalled_since else None
+    return Standing(turns, stalled_since, waits_for, position, None if gives_way else left_s)
+
+
+def _order(seen: Observed) -> str | None:
+    """Return when the job was released. Release 0.2 started the trainers of a job when it created its SiteJobs."""
+    parts = (part for part in seen.site_jobs.values() if not part.suspend)
+    return min(filter(None, (part.turn.order if part.turn else part.created for part in parts)), default=None)
+
+
+def _has_admitted(seen: Observed, site: str) -> bool:
+    part = seen.site_jobs.get(site)
+    return part is not None and part.admitted and not _has_failed(seen, site)
+
+
+def _has_failed(seen: Observed, site: str) -> bool:
+    part = seen.site_jobs.get(site)
+    return site in seen.revoked or (part is not None and part.ended and part.state == "Failed")
+
+
+def _serves(seen: Observed) -> bool:
+    """Return whether the aggregator can use trainers."""
+    return any(pod.ready for pod in seen.pods)
+
+
+def _is_ending(seen: Observed) -> bool:
+    # A job without rounds waits for its quorum's evaluations without a deadline, like any round.
+    return seen.progress is not None and seen.progress.state in _ENDING and seen.rounds > 0
+
+
+def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> datetime | None:
+    """Return since when no quorum trains, or would if the job asked for its slots."""
+    before = conditions.read_time(seen.status.get("stalledSince"))
+    if not _serves(seen):
+        return before or seen.now
+    if seen.progress is not None and seen.progress.state == "Aggregating" and not seen.spec.aggregation.is_secure:
+        return None
+    # A site's operator and its trainer connect separately, and either one shows that the site is there.
+    attending = {site.name for site in seen.progress.sites if site.state == "Training"} if seen.progress else set()
+    parts = [seen.site_jobs[site] for site in admitting if seen.connected.get(site) or site in attending]
+    ready = sum(part.state in ("Training", "Completed") or part.reason == "Yielded" for part in parts)
+    starting = sum(part.state == "Starting" or part.reason == "WaitingForRelease" for part in parts)
+    if ready >= quorum:
+        return None
+    # A trainer that starts may never run, so it neither begins nor ends a stall.
+    return before if ready + starting >= quorum else before or seen.now
+
+
+def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str], quorum: int) -> Problem | None:
+    failed = [site for site in training if _has_failed(seen, site)]
+    if len(training) - len(failed) < quorum:
+        return Problem("WaitingForRepair", f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}")
+    answered = {site: part for site, part in seen.site_jobs.items() if site in training and part.answered}
+    against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in admitting]
+    if len(admitting) < quorum and against:
+        count = f"{len(admitting)} of {len(training)} sites have admitted the job and the quorum is {quorum}"
+        return Problem("WaitingForAdmission", f"{count}; waiting for {', '.join(against)}")
+    places = [f"place {part.position} in the queue of {site}" for site, part in answered.items() if part.position]
+    return Problem("WaitingForTurn", "; ".join(places)) if places else None
