@@ -6,11 +6,13 @@ written beside the job file, without anything that could come from patient data.
 
 from __future__ import annotations
 
+import faulthandler
 import json
 import multiprocessing
 import os
 import re
 import runpy
+import signal
 import sys
 import traceback
 from bdb import BdbQuit
@@ -27,6 +29,8 @@ FAILURE = "failure.json"
 def main(arguments: list[str]) -> None:
     """Run the program in this process, as if Python had been started with it."""
     program, sys.argv = arguments[0], arguments
+    if VARIABLE in os.environ:
+        faulthandler.register(signal.SIGUSR2, file=2)  # the agent sends it before it restarts a hanging program
     if sys.version_info >= (3, 14):
         # The new default, forkserver, cannot pass the lambdas in which many programs and bundles define data.
         multiprocessing.set_start_method("fork")
@@ -45,6 +49,7 @@ def main(arguments: list[str]) -> None:
             error, DivergedError
         )
         failure = {"reason": refused.reason, "detail": refused.detail, "final": is_final}
+        failure["refused"] = isinstance(error, RefusedError)
         file = Path(os.environ[VARIABLE]).with_name(FAILURE)
         if not file.exists():  # of several processes, the first one has the cause
             file.write_text(json.dumps(failure))

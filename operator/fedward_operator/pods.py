@@ -12,6 +12,7 @@ from fedward_operator.naming import (
     LABEL_BASIS,
     LABEL_JOB,
     LABEL_NAMESPACE,
+    LABEL_RESTARTS,
     LABEL_SITE_JOB,
     LABEL_UID,
     TRAINER_DIGEST,
@@ -58,6 +59,7 @@ class PodView:
     exhausted_node: bool = False
     lost_with_node: bool = False
     gone_by: str | None = None
+    node: str = ""
 
     @property
     def ended(self) -> bool:
@@ -86,6 +88,8 @@ class JobView:
         ended_at: when it completed or failed.
         gpus: GPUs of its pod.
         failures: failed pods, without disrupted ones.
+        restarts: Jobs of this attempt that ended with a request for a fresh pod.
+        suspended: by Kueue or an administrator.
     """
 
     namespace: str
@@ -103,6 +107,8 @@ class JobView:
     ended_at: str | None = None
     gpus: int = 0
     failures: int = 0
+    restarts: int = 0
+    suspended: bool = False
 
     @property
     def ended(self) -> bool:
@@ -131,6 +137,7 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         controller=controller_of(metadata),
         exhausted_node=status.get("reason") == "Evicted" and not _was_rejected(status),
         lost_with_node=_is_lost_with_node(status),
+        node=(item.get("spec") or {}).get("nodeName", ""),
         gone_by=metadata.get("deletionTimestamp"),
     )
 
@@ -172,6 +179,8 @@ def view_job(item: Mapping[str, Any]) -> JobView:
         ended_at=end.get("lastTransitionTime") if end else None,
         gpus=_gpus(item),
         failures=status.get("failed", 0),
+        restarts=_number(labels.get(LABEL_RESTARTS)),
+        suspended=(item.get("spec") or {}).get("suspend", False),
     )
 
 
@@ -233,6 +242,16 @@ def diagnose(pods: Sequence[PodView], not_created: str | None) -> Problem | None
     return newest.problem
 
 
+def find_stranded(pods: Sequence[PodView], now: datetime) -> Problem | None:
+    """Return the remedy if a deleted pod does not stop and no other one runs. Its node may still run it."""
+    stranded = next((pod for pod in pods if pod.is_stranded(now)), None)
+    if stranded is None or any(pod.ready and not pod.deleting for pod in pods):
+        return None
+    command = f"kubectl taint node {stranded.node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
+    text = f"{stranded.name} does not stop; start {stranded.node}, or make sure it is off and run: {command}"
+    return Problem("NodeUnreachable", text)
+
+
 def explain_refusal(message: str) -> Problem:
     """Return the reason for a message with which the API server refused an object."""
     if any(each in message for each in _ADMISSION):
@@ -246,7 +265,9 @@ def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> P
     phase, reason, message = status.get("phase", "Pending"), status.get("reason"), status.get("message")
     conditions = {each["type"]: each for each in status.get("conditions") or ()}
     scheduled, disruption = conditions.get("PodScheduled", {}), conditions.get("DisruptionTarget", {})
-    if reason == "NodeLost" or phase == "Unknown":
+    # The node controller marks the pods of a silent node as not ready; only a kubelet reports on their containers.
+    readiness = [conditions.get(kind, {}).get("status") for kind in ("Ready", "ContainersReady")]
+    if reason == "NodeLost" or phase == "Unknown" or (phase == "Running" and readiness == ["False", "True"]):
         return Problem("NodeLost", message or f"the node of {name} does not respond")
     if reason == "Evicted":
         return Problem("Evicted", message or f"{name} was evicted")
@@ -352,12 +373,15 @@ def restricted_pod(
     }
 
 
-def failure_policy(final: Mapping[str, int]) -> dict[str, Any]:
-    """Return a podFailurePolicy: these exit codes, by container, fail the Job; disruptions do not count."""
+def failure_policy(final: Mapping[str, int], *others: int) -> dict[str, Any]:
+    """Return a podFailurePolicy: these exit codes, by container, and `others` fail the Job; disruptions do not count."""
     return {
         "rules": [
             *(
-                {"action": "FailJob", "onExitCodes": {"containerName": name, "operator": "In", "values": [code]}}
+                {
+                    "action": "FailJob",
+                    "onExitCodes": {"containerName": name, "operator": "In", "values": [code, *others]},
+                }
                 for name, code in final.items()
             ),
             {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},

@@ -110,8 +110,11 @@ class Aggregate:
 Decision = Record | Aggregate | Wait
 
 
-def decide(state: JobState, away: Mapping[str, float], now: float) -> Decision:
-    """Return what comes next; the answer depends on the arguments only, so it may be asked for at any time."""
+def decide(state: JobState, away: Mapping[str, float], now: float, *, waits_for_repair: bool = False) -> Decision:
+    """Return what comes next; the answer depends on the arguments only, so it may be asked for at any time.
+
+    With `waits_for_repair`, failed sites do not end the job: its round stays open until they join again.
+    """
     if state.is_over:
         return Wait(None)
     limit = state.plan.active_deadline_s
@@ -125,9 +128,18 @@ def decide(state: JobState, away: Mapping[str, float], now: float) -> Decision:
         return Wait(ends_at)
 
     decision = _decide_phase(state, away, now)
+    if waits_for_repair and _is_repairable(decision, state):
+        return Wait(ends_at)
     if isinstance(decision, Wait):
         return Wait(min((at for at in (decision.until, ends_at) if at is not None), default=None))
     return decision
+
+
+def _is_repairable(decision: Record | Wait, state: JobState) -> bool:
+    """Return whether the quorum is lost to sites that may return, which revoked ones do not."""
+    event = decision.event if isinstance(decision, Record) else None
+    is_lost = isinstance(event, events.JobFailed) and event.reason is Reason.QUORUM_LOST
+    return is_lost and len(state.expected_sites) >= state.plan.rounds.quorum
 
 
 def _decide_phase(state: JobState, away: Mapping[str, float], now: float) -> Record | Wait:

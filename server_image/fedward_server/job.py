@@ -49,7 +49,10 @@ class Job:
         uploads: Uploads,
         clock: Clock,
         metrics: Metrics,
+        *,
+        waits_for_repair: bool = False,
     ) -> None:
+        self.waits_for_repair = waits_for_repair
         self.state = state
         self.journal = journal
         self.models = models
@@ -147,7 +150,7 @@ class Job:
             self.changes.notify()
         if self.state.latest is None and not await self._adopt(initial):
             return now + INITIAL_MODEL_RETRY_S
-        match decide(self.state, self.connections.away(), now):
+        match decide(self.state, self.connections.away(), now, waits_for_repair=self.waits_for_repair):
             case Record():
                 await self.record(self._decided)
                 return _AT_ONCE
@@ -160,7 +163,7 @@ class Job:
 
     def _decided(self, state: JobState, now: float) -> events.AnyEvent | None:
         # Decided again, because an update may have arrived before the lock was free.
-        decision = decide(state, self.connections.away(), now)
+        decision = decide(state, self.connections.away(), now, waits_for_repair=self.waits_for_repair)
         return decision.event if isinstance(decision, Record) else None
 
     async def _adopt(self, initial: Path) -> bool:

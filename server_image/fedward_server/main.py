@@ -16,6 +16,7 @@ from fedward_protocol import logs, probes
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
+from fedward_protocol.reasons import RefusedError
 from fedward_protocol.rpc import Server
 from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
@@ -70,14 +71,20 @@ async def _serve(chosen: argparse.Namespace) -> int:
         raise StartError(explain_unreadable(error)) from error
     job_name = f"{plan.job.namespace}/{plan.job.name}"
     logs.bind(job=job_name, attempt=chosen.attempt)
+    try:
+        certificates = CertificateFolder(chosen.tls)
+    except (OSError, ValueError, RefusedError) as error:
+        _log.critical(f"--tls {chosen.tls} needs a readable and valid tls.crt, tls.key and ca.crt: {error}")
+        return UNREADY
     chosen.state.mkdir(parents=True, exist_ok=True)
     async with Journal(chosen.state / "journal.db") as journal:
         metrics = Metrics(plan)
         state = await _replay(plan, journal, metrics)
         clock = Clock(state.last_event_at)
-        job = Job(state, journal, Models(chosen.state / "models"), Uploads(chosen.state / "spool"), clock, metrics)
+        models, uploads = Models(chosen.state / "models"), Uploads(chosen.state / "spool")
+        job = Job(state, journal, models, uploads, clock, metrics, waits_for_repair=chosen.wait_for_repair)
         await job.record(lambda now_state, now: _attempt(now_state, chosen.attempt, plan, now))
-        service, certificates = Aggregator(job), CertificateFolder(chosen.tls)
+        service = Aggregator(job)
         metrics.watch_job(job)
         metrics.watch_host(chosen.state, job.uploads.nbytes, lambda: certificates.current().x509.not_valid_after_utc)
         server = Server(service.handler(), certificates, chosen.listen, require_client=True)
@@ -162,4 +169,5 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--listen", required=True, metavar="HOST:PORT", help="where gateways connect")
     parser.add_argument("--metrics", required=True, metavar="HOST:PORT", help="where probes and Prometheus connect")
     parser.add_argument("--tls", type=Path, required=True, help="folder of tls.crt, tls.key and ca.crt")
+    parser.add_argument("--wait-for-repair", action="store_true", help="wait for failed sites instead of failing")
     return parser

@@ -56,7 +56,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "fedward.metadata" (set $dashboard "name" (printf "%s-dashboard-%s" $settings.prefix (base $path | trimSuffix ".json"))) | nindent 2 }}
 data:
-  {{ base $path }}: | {{- $.Files.Get $path | trim | nindent 4 }}
+  {{- /* Grafana's sidecar writes the keys of all charts into one folder. */}}
+  fedward-{{ base $path }}: | {{- $.Files.Get $path | trim | nindent 4 }}
 {{- end }}
 {{- end }}
 {{- end }}

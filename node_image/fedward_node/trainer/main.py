@@ -19,7 +19,7 @@ from pydantic import ValidationError
 
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
-from fedward_node.trainer.program import ProgramProcess, create_first_model
+from fedward_node.trainer.program import FreshPodError, ProgramProcess, create_first_model
 from fedward_protocol import job_token, logs
 from fedward_protocol.datasets import enrolment
 from fedward_protocol.plan import Data, Plan, explain_unreadable
@@ -28,6 +28,8 @@ from fedward_protocol.reasons import Reason, RefusedError, describe
 
 EXIT_REFUSED = 4
 """The site was refused for good, or cannot take part; starting again would not help."""
+EXIT_FRESH_POD = 5
+"""The program keeps crashing in this pod. The hub is not told, because the operator starts another."""
 EXIT_STOPPED = 128 + signal.SIGTERM
 
 _FORMATS: tuple[str, ...] = get_args(Data.model_fields["format"].annotation)
@@ -45,6 +47,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         _log.error("refused for good: %s", refused, extra={"reason": refused.reason.value})
         write_termination_message(f"{refused.reason}: {refused.detail or describe(refused.reason)}")
         return EXIT_REFUSED
+    except FreshPodError as error:
+        _log.error("the training program keeps failing, so a fresh pod follows: %s", error)
+        write_termination_message(f"{Reason.TRAINING_FAILED}: {error}")
+        return EXIT_FRESH_POD
 
 
 def _run(chosen: argparse.Namespace) -> int:
@@ -81,7 +87,14 @@ def _run(chosen: argparse.Namespace) -> int:
         case _:
             keep_chunk_buffers()
             site = job_token.read(chosen.job_token.read_bytes()).site
-            program = ProgramProcess(plan, site, (chosen.data,), chosen.state / "program")
+            program = ProgramProcess(
+                plan,
+                site,
+                (chosen.data,),
+                chosen.state / "program",
+                processes=int(os.environ.get("FEDWARD_PROCESSES", "0")) or None,
+                has_fresh_pods=int(os.environ.get("FEDWARD_FRESH_PODS", "0")) > 0,
+            )
             os.environ[enrolment.VARIABLE] = str(enrolment.CohortFolder.of_trainer(chosen.state).path)
             assignment = Assignment(
                 plan, chosen.job_token, chosen.state, chosen.gateway, chosen.gateway_ca, chosen.data

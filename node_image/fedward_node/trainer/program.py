@@ -11,6 +11,8 @@ import math
 import os
 import shutil
 import signal
+import socket
+import struct
 import subprocess
 import sys
 import tempfile
@@ -24,15 +26,18 @@ from fedward.__main__ import FAILURE
 from fedward.client import VARIABLE, Job
 from fedward.scores import CaseScores
 from fedward_node.trainer.gpu import require_allocated_gpus
+from fedward_node.trainer.watchdog import Watchdog, least_silence_s
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_CRASHES = 3
-"""In one task; then the site leaves the job."""
+"""In one task; then the trainer asks for a fresh pod, or the site leaves the job."""
 STOP_GRACE_S = 30.0
 """From the request to stop a task to SIGKILL."""
 EXIT_GRACE_S = 10.0
 """From the end of the job to SIGTERM, and from there to SIGKILL."""
+_STACK_S = 0.5
+"""How long a hanging program has to print its stacks."""
 _LONGEST_MESSAGE = 1 << 20
 """Bytes; a result with the most metrics that a plan allows exceeds asyncio's default."""
 _OF_TORCHRUN = ("RANK", "LOCAL_RANK", "WORLD_SIZE")
@@ -158,7 +163,21 @@ class EndedError(Exception):
             found = json.loads((folder / FAILURE).read_text())
         self.refused = RefusedError(Reason(str(found["reason"])), str(found["detail"]))
         self.is_final = bool(found["final"])
+        self.is_crash = not (self.is_final or found.get("refused")) and self.refused.reason is Reason.TRAINING_FAILED
         super().__init__(str(self.refused))
+
+
+class HangError(EndedError):
+    """The program was silent for too long."""
+
+    def __init__(self, folder: Path, seconds: float) -> None:
+        super().__init__(folder, 1)
+        detail = f"the program reported no progress for {seconds:.0f} s; the site's log has its stack"
+        self.refused = RefusedError(Reason.TRAINING_FAILED, detail)
+
+
+class FreshPodError(Exception):
+    """The program keeps crashing, and a new container may cure that, for example if this one has lost its GPU."""
 
 
 def create_first_model(plan: Plan, output: Path, weights: Path | None = None) -> None:
@@ -213,11 +232,26 @@ class ProgramProcess:
         site: the site's name.
         folders: the data sets' folders.
         state: a folder for the program's own state.
+        processes: overrides the number that the plan asks for.
+        has_fresh_pods: whether the operator replaces this pod on request.
+        watchdog: decides when the program hangs.
     """
 
-    def __init__(self, plan: Plan, site: str, folders: Sequence[Path], state: Path) -> None:
+    def __init__(
+        self,
+        plan: Plan,
+        site: str,
+        folders: Sequence[Path],
+        state: Path,
+        *,
+        processes: int | None = None,
+        has_fresh_pods: bool = False,
+        watchdog: Watchdog | None = None,
+    ) -> None:
         state.mkdir(parents=True, exist_ok=True)
         self._plan, self._state = plan, state
+        self._processes, self._has_fresh_pods = processes, has_fresh_pods
+        self._watchdog = watchdog or Watchdog(least_silence_s(plan.rounds.deadline_s))
         self._job = Job(plan.model_dump(mode="json", by_alias=True), site, tuple(folders), state)
         self._process: asyncio.subprocess.Process | None = None
         self._folder = Path()
@@ -230,7 +264,14 @@ class ProgramProcess:
 
     def another(self, plan: Plan, state: Path) -> ProgramProcess:
         """Return a second program on the same data."""
-        return ProgramProcess(plan, self._job.site, self._job.folders, state)
+        return ProgramProcess(
+            plan,
+            self._job.site,
+            self._job.folders,
+            state,
+            processes=self._processes,
+            has_fresh_pods=self._has_fresh_pods,
+        )
 
     async def start(self) -> Cases:
         """Start the program and wait until it has connected."""
@@ -263,12 +304,15 @@ class ProgramProcess:
 
         Raises:
             RefusedError: trying again would not help, or did not.
+            FreshPodError: it did not help, and a fresh pod may.
         """
         for crashes in itertools.count(1):
             try:
                 return await attempt()
             except EndedError as ended:
                 await self._clean_up()
+                if ended.is_crash and crashes == MOST_CRASHES and self._has_fresh_pods:
+                    raise FreshPodError(ended.refused.detail) from ended
                 if ended.is_final or crashes == MOST_CRASHES:
                     raise ended.refused from ended
                 _log.warning("the training program failed and is started again: %s", ended.refused.detail)
@@ -283,13 +327,13 @@ class ProgramProcess:
         return next(Cases(**each["cases"]) for each in self._connected if each["is_main"])
 
     async def _launch(self) -> None:
-        arguments = command(self._plan, self._state / "program")  # first: on a full disk it leaves nothing open
+        arguments = command(self._plan, self._state / "program", self._processes)  # first: a full disk leaves no socket
         # Unix sockets take a path of about 100 characters at most, so this cannot be in the state folder.
         self._folder = Path(tempfile.mkdtemp(prefix="fedward-"))
-        socket, job = self._folder / "agent.sock", self._folder / "job.json"
-        replace(self._job, socket=str(socket)).write(job)
+        address, job = self._folder / "agent.sock", self._folder / "job.json"
+        replace(self._job, socket=str(address)).write(job)
         self._messages, self._connections, self._connected = asyncio.Queue(), {}, []
-        self._server = await asyncio.start_unix_server(self._receive, socket, limit=_LONGEST_MESSAGE)
+        self._server = await asyncio.start_unix_server(self._receive, address, limit=_LONGEST_MESSAGE)
         self._process = await asyncio.create_subprocess_exec(
             *arguments,
             stdin=asyncio.subprocess.DEVNULL,
@@ -303,19 +347,41 @@ class ProgramProcess:
         scores_file = self._state / "scores.json"
         scores_file.unlink(missing_ok=True)
         self._send(task=self._fields(task) | {"tests": task.tests, "scores": str(scores_file.absolute())})
+        self._watchdog.begin((task.output is not None, task.evaluates, task.tests))
         try:
-            while "submitted" not in (message := await self._next()):
+            while "submitted" not in (message := await self._next_in_time()):
                 if "progress" in message:
-                    report(Progress(**message["progress"]))
+                    progress = Progress(**message["progress"])
+                    self._watchdog.report(progress.stage, progress.fraction)
+                    report(progress)
         except asyncio.CancelledError:
             await self._stop_task()
             raise
+        self._watchdog.complete()
         found = message["submitted"]
         metrics = {name: (total, count) for name, (total, count) in found["metrics"].items()}
         seconds = (found["seconds"]["evaluate"], found["seconds"]["train"])
         privacy_loss = (found["epsilon"], found["delta"])
         scores = CaseScores.from_json(scores_file.read_bytes()) if scores_file.exists() else None
         return Result(found["samples"], metrics, found["steps"], found["loss"], *seconds, *privacy_loss, scores=scores)
+
+    async def _next_in_time(self) -> dict[str, Any]:
+        """Wait for the program's next message during a task.
+
+        Raises:
+            EndedError: the program has ended, or hangs.
+        """
+        limit_s = self._watchdog.limit_s()
+        try:
+            async with asyncio.timeout(limit_s):
+                return await self._next()
+        except TimeoutError:
+            self._watchdog.alarm()
+            _log.warning("the training program hangs; the stacks of its threads follow")
+            for connection in self._connections.values():
+                _request_stacks(connection)
+            await asyncio.sleep(_STACK_S)
+            raise HangError(self._folder, limit_s or 0.0) from None
 
     async def _stop_task(self) -> None:
         """Ask the program to stop its task; end the program if it does not."""
@@ -404,3 +470,13 @@ class ProgramProcess:
             connection.close()
         shutil.rmtree(self._folder, ignore_errors=True)
         self._process = None
+
+
+def _request_stacks(connection: asyncio.StreamWriter) -> None:
+    """Signal the process at the other end, which is not our child under torchrun. Only Linux says which one it is."""
+    if sys.platform == "linux":
+        with contextlib.suppress(OSError):
+            credentials = connection.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
+            pid, _, _ = struct.unpack("3i", credentials)
+            if pid > 0:  # 0 would signal the whole group
+                os.kill(pid, signal.SIGUSR2)

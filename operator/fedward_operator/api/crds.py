@@ -20,9 +20,12 @@ from fedward_operator.api.job import (
     HAS_CREDENTIALS,
     IMAGE_NEEDED,
     MODEL_NEEDED,
+    MUTABLE,
+    MUTABLE_OF_SITE_JOB,
     NO_AGGREGATORS_CLAIM,
     NO_PRIVATE_BUNDLES,
     ROUNDS_NEEDED,
+    UP_TO_TOO_LOW,
     FederatedJobSpec,
     FederatedJobStatus,
     SiteJobSpec,
@@ -41,9 +44,6 @@ from fedward_operator.api.site import FederatedSiteSpec, FederatedSiteStatus
 __all__ = ["CustomResource", "KINDS", "Schema", "definition", "structural"]
 
 
-_MUTABLE = ("suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
-"""Fields of a job that may change after its plan is made, because they are not in the plan."""
-
 _CONFIGURED = (
     "spec.model.network.name",
     "spec.data",
@@ -53,9 +53,6 @@ _CONFIGURED = (
     "spec.aggregation",
 )
 """Fields that `model.auto` may choose. The operator applies their defaults: a stored one would count as the user's."""
-
-_MUTABLE_OF_SITE_JOB = ("suspend", "attempt", "aggregator")
-"""Fields of a SiteJob that the hub may change."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,10 +163,10 @@ KINDS = (
                 "a job's name has at most 40 characters, starts with a letter and has no dot": (
                     "size(self.metadata.name) <= 40 && self.metadata.name.matches('^[a-z][-a-z0-9]*$')"
                 ),
-                f"spec is immutable once the job's plan is made, except {', '.join(_MUTABLE)}; create another job "
+                f"spec is immutable once the job's plan is made, except {', '.join(MUTABLE)}; create another job "
                 "instead": (
                     "!has(oldSelf.status) || !has(oldSelf.status.planDigest) || "
-                    f"({_unchanged(FederatedJobSpec, _MUTABLE, _CONFIGURED)})"
+                    f"({_unchanged(FederatedJobSpec, MUTABLE, _CONFIGURED)})"
                 ),
             },
             "spec": {
@@ -180,7 +177,8 @@ KINDS = (
                 ),
                 GPUS_NEEDED: (
                     "!has(self.model.script) || !has(self.resources) || !has(self.resources.gpu) || "
-                    "self.resources.gpu.count == 0 || self.resources.gpu.count >= self.model.script.processes"
+                    "(has(self.resources.gpu.upTo) ? self.resources.gpu.upTo >= self.model.script.processes : "
+                    "self.resources.gpu.count == 0 || self.resources.gpu.count >= self.model.script.processes)"
                 ),
                 NO_PRIVATE_BUNDLES: (
                     "!has(self.model.bundle) || !has(self.training) || !has(self.training.differentialPrivacy)"
@@ -202,6 +200,7 @@ KINDS = (
             "spec.model.initial.persistentVolumeClaim": {
                 f"claimName {NO_AGGREGATORS_CLAIM}": f"!self.claimName.endsWith('{AGGREGATOR_CLAIM}')"
             },
+            "spec.resources.gpu": {UP_TO_TOO_LOW: "!has(self.upTo) || self.upTo >= self.count"},
             "spec.sites": _one_of("names", "selector"),
             "spec.tracking.mlflow": {f"uri {CREDENTIALS_REFUSED}": f"!self.uri.matches('{HAS_CREDENTIALS}')"},
         },
@@ -256,8 +255,8 @@ KINDS = (
         status=SiteJobStatus,
         rules={
             "": {
-                f"spec is immutable except {', '.join(_MUTABLE_OF_SITE_JOB)}": (
-                    _unchanged(SiteJobSpec, _MUTABLE_OF_SITE_JOB)
+                f"spec is immutable except {', '.join(MUTABLE_OF_SITE_JOB)}": (
+                    _unchanged(SiteJobSpec, MUTABLE_OF_SITE_JOB)
                 ),
                 "attempt must not decrease": "self.spec.attempt >= oldSelf.spec.attempt",
             }

@@ -121,6 +121,7 @@ IMAGE_NEEDED = (
 )
 NO_PRIVATE_BUNDLES = "training.differentialPrivacy does not work with model.bundle; use model.network or model.script"
 GPUS_NEEDED = "resources.gpu.count is below model.script.processes; each process needs a GPU"
+UP_TO_TOO_LOW = "upTo is below count, which is the fewest GPUs that a trainer needs"
 AUTO_IS_BUILT_IN = "auto configures the built-in segmentation task; it does not go with bundle or script"
 MODEL_NEEDED = 'needs exactly one of "network", "bundle" and "script", or "auto"'
 ROUNDS_NEEDED = "rounds.count is required, unless model.auto chooses it"
@@ -274,6 +275,23 @@ class Gpu(deprecated.GpuFields):
     """GPUs of one trainer."""
 
     count: int = Field(1, ge=0, le=16, description="Number of GPUs; the site's policy selects their kind")
+    up_to: int | None = Field(
+        None,
+        ge=1,
+        le=16,
+        exclude_if=is_unset,
+        description="Use more than count, up to this many, at sites whose policy allocates more",
+    )
+
+    @property
+    def most(self) -> int:
+        return self.up_to or self.count
+
+    @model_validator(mode="after")
+    def _is_a_range(self) -> Gpu:
+        if self.most < self.count:
+            raise ValueError(UP_TO_TOO_LOW)
+        return self
 
 
 class Resources(Resource):
@@ -303,6 +321,10 @@ class PodTemplate(Resource):
     priority_class_name: ConfigMapName | None = Field(None, description="A PriorityClass at the site")
 
 
+MUTABLE = ("suspend", "activeDeadlineSeconds", "ttlSecondsAfterFinished")
+"""Fields of a job that may change after its plan is made, because they are not in the plan."""
+
+
 class FederatedJobSpec(deprecated.JobFields):
     """Specification of a FederatedJob."""
 
@@ -328,6 +350,11 @@ class FederatedJobSpec(deprecated.JobFields):
         None, ge=0, le=31_536_000, description="Delete the finished job after this time"
     )
     backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of each process before it counts as failed")
+    wait_for_repair: bool | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="When failed sites leave no quorum, wait for their repair instead of failing; ignored by local runs",
+    )
 
     @model_validator(mode="after")
     def _has_rounds(self) -> FederatedJobSpec:
@@ -340,7 +367,7 @@ class FederatedJobSpec(deprecated.JobFields):
         script, gpu = self.model.script, self.resources.gpu
         if script and script.config_map is None and "@sha256:" not in (self.image or ""):
             raise ValueError(IMAGE_NEEDED)
-        if script and gpu and 0 < gpu.count < script.processes:
+        if script and gpu and 0 < gpu.most < script.processes:
             raise ValueError(GPUS_NEEDED)
         if self.model.bundle and self.training.differential_privacy:
             raise ValueError(NO_PRIVATE_BUNDLES)
@@ -384,6 +411,7 @@ class FederatedJobStatus(Resource):
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")
     plan_digest: Sha256 | None = Field(None, description="SHA-256 of the plan; once set, spec is immutable")
+    job_uid: str | None = Field(None, max_length=64, description="Of a restored job: the uid that is in its plan")
     attempt: int = Field(0, ge=0, description="Rises each time the job resumes")
     start_time: Timestamp | None = Field(None, description="When the job started or resumed")
     completion_time: Timestamp | None = Field(None, description="When the job completed or failed")
@@ -460,6 +488,10 @@ class AggregatorAddress(Resource):
     server_name: str = Field(min_length=1, max_length=253, description="The name in its certificate")
 
 
+MUTABLE_OF_SITE_JOB = ("suspend", "attempt", "aggregator")
+"""Fields of a SiteJob that the hub may change."""
+
+
 class SiteJobSpec(Resource):
     """What the hub requests from a site."""
 
@@ -501,5 +533,7 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
     started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
     stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
     queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")
+    restarts: int | None = Field(None, ge=1, description="Fresh pods for a program that kept failing")
+    retry: str | None = Field(None, max_length=256, description="Last handled value of the annotation fedward.io/retry")
     requeued: Requeued | None = Field(None, description="Set from a failed start until the trainer runs")
     conditions: Conditions = ()

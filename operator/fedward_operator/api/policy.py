@@ -13,7 +13,9 @@ from fedward_operator.api.common import (
     CamelCase,
     Conditions,
     ExtendedResource,
+    LabelKey,
     Labels,
+    LabelValue,
     Metadata,
     Quantity,
     Resource,
@@ -228,6 +230,15 @@ class SitePolicySpec(Resource):
     limits: Limits = Field(Limits(), description="Maximum resources of one trainer")
     priority_class_name: ConfigMapName | None = Field(
         None, description="PriorityClass of trainers; replaces the one that a job requests"
+    )
+    queue: LabelValue | None = Field(
+        None, min_length=1, description="Kueue LocalQueue that admits trainers. A change restarts running trainers"
+    )
+    trainer_labels: Labels | None = Field(
+        None, description="Labels of trainers' Jobs and pods. A change restarts running trainers"
+    )
+    trainer_annotations: dict[LabelKey, Annotated[str, Field(max_length=4096)]] | None = Field(
+        None, max_length=64, description="Annotations of trainers' Jobs and pods. A change restarts running trainers"
     )
     concurrency: int = Field(1, ge=1, le=256, description="Maximum number of running trainers")
     bandwidth: Bandwidth | None = Field(

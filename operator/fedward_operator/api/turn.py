@@ -33,6 +33,7 @@ class Turn(Resource):
 
     demand: Demand = Field(Demand.NONE, description="How much the job needs the site's trainer")
     order: str = Field("", max_length=64, description="When the hub released the job; the same at all sites")
+    disconnected: bool = Field(False, description="The trainer on an unreachable node has no session at the aggregator")
 
     @property
     def annotations(self) -> dict[str, str]:

@@ -23,7 +23,16 @@ _BUSY_S = 15.0
 _CHECK_AGAIN_S = 1.0
 
 _REPORTED = ("Admitted", "Running", "Degraded", "Tracked")
-_EXPECTED = ("Completed", "Suspended", "Starting", "WaitingForSites", "WaitingForRelease", "WaitingForTurn", "Yielded")
+_EXPECTED = (
+    "Completed",
+    "Suspended",
+    "Starting",
+    "WaitingForSites",
+    "WaitingForRelease",
+    "WaitingForTurn",
+    "Yielded",
+    "Queued",
+)
 _IN_A_ROUND = ("Training", "Aggregating")
 """A job alternates between these in every round, which is not worth an Event."""
 
@@ -52,6 +61,10 @@ class StatusWriter:
     ) -> None:
         self._client, self._kind, self._cache, self._is_busy, self._clock = client, kind, cache, is_busy, clock
         self._outdated_since: dict[str, float] = {}
+
+    def is_busy(self) -> bool:
+        """Return whether other objects wait to be reconciled, so that writes that can wait should."""
+        return self._is_busy()
 
     async def update(self, about: Object, before: Object, after: Object, *, at_once: bool = False) -> float | None:
         """Write a status and its Events if they are due; else return after how many seconds they are.

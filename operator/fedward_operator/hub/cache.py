@@ -16,6 +16,7 @@ from pydantic import ValidationError
 from fedward_operator import conditions, naming, pods
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn, read_turn
+from fedward_operator.hub.backup import job_uid
 from fedward_operator.hub.children import (
     AGGREGATOR,
     PORT,
@@ -73,7 +74,7 @@ _MAX_CLOCK_ERROR = timedelta(minutes=10)
 
 @dataclass(frozen=True, slots=True)
 class FederatedJobView:
-    """A FederatedJob as JSON, which needs much less memory than dictionaries."""
+    """A FederatedJob as JSON, which needs much less memory than dictionaries; `uid` is the one in its plan."""
 
     key: Key
     uid: str
@@ -160,6 +161,7 @@ class HubSiteJobView:
     position: int | None = None
     turn: Turn | None = None
     created: str = ""
+    gpus: int | None = None
 
     @property
     def ended(self) -> bool:
@@ -175,14 +177,17 @@ class ChildView:
     owner: str
     deleting: bool
     content: Any = None
+    controller: str = ""
 
 
 def view_federated_job(item: Mapping[str, Any]) -> FederatedJobView:
     metadata = item["metadata"]
     kept = {name: value for name, value in metadata.items() if name not in ("managedFields", "annotations")}
+    if record := (metadata.get("annotations") or {}).get(naming.RECORD):
+        kept["annotations"] = {naming.RECORD: record}
     document = {"metadata": kept, "spec": item.get("spec", {}), "status": item.get("status") or {}}
     text = json.dumps(document, separators=(",", ":")).encode()
-    return FederatedJobView((metadata["namespace"], metadata["name"]), metadata["uid"], text)
+    return FederatedJobView((metadata["namespace"], metadata["name"]), job_uid(item), text)
 
 
 def view_site(item: Mapping[str, Any]) -> SiteView:
@@ -246,13 +251,21 @@ def view_site_job(item: Mapping[str, Any]) -> HubSiteJobView:
         position=status.get("queuePosition"),
         turn=read_turn(metadata.get("annotations") or {}),
         created=metadata.get("creationTimestamp", ""),
+        gpus=((spec.get("resources") or {}).get("gpu") or {}).get("count"),
     )
 
 
 def view_child(item: Mapping[str, Any], content: object = None) -> ChildView:
     metadata = item["metadata"]
     owner = (metadata.get("labels") or {}).get(naming.LABEL_UID, "")
-    return ChildView(metadata["uid"], _job_of(metadata), owner, "deletionTimestamp" in metadata, content)
+    return ChildView(
+        metadata["uid"],
+        _job_of(metadata),
+        owner,
+        "deletionTimestamp" in metadata,
+        content,
+        pods.controller_of(metadata),
+    )
 
 
 def view_secret(item: Mapping[str, Any]) -> ChildView:

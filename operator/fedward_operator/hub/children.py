@@ -20,11 +20,17 @@ Manifest = dict[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """A FederatedJob that owns other objects."""
+    """A FederatedJob that owns other objects.
+
+    Attributes:
+        uid: in its plan and in labels.
+        restored_uid: of the object, if a restore from a backup has given it another.
+    """
 
     namespace: str
     name: str
     uid: str
+    restored_uid: str | None = None
 
     @property
     def key(self) -> Key:
@@ -32,7 +38,15 @@ class Owner:
 
     @property
     def metadata(self) -> Manifest:
-        return {"namespace": self.namespace, "name": self.name, "uid": self.uid}
+        return {"namespace": self.namespace, "name": self.name, "uid": self.object_uid}
+
+    @property
+    def object_uid(self) -> str:
+        return self.restored_uid or self.uid
+
+    @property
+    def reference(self) -> Manifest:
+        return kinds.FEDERATED_JOB.owner_reference(self.name, self.object_uid) | {"blockOwnerDeletion": True}
 
 
 def owner_labels(owner: Owner) -> dict[str, str]:
@@ -45,12 +59,11 @@ def owner_labels(owner: Owner) -> dict[str, str]:
 
 def child_manifest(kind: Kind, owner: Owner, name: str, **content: Any) -> Manifest:
     """Return the manifest of an object that is garbage-collected with its job."""
-    reference = kinds.FEDERATED_JOB.owner_reference(owner.name, owner.uid) | {"blockOwnerDeletion": True}
     metadata = {
         "namespace": owner.namespace,
         "name": name,
         "labels": owner_labels(owner),
-        "ownerReferences": [reference],
+        "ownerReferences": [owner.reference],
     }
     return kind.manifest(metadata, **content)
 

@@ -17,7 +17,7 @@ from fedward_operator.hub.status import (
     is_tracking_settled,
     tracked_condition,
 )
-from fedward_operator.pods import JobView, Problem, diagnose
+from fedward_operator.pods import JobView, Problem, diagnose, find_stranded
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.reasons import Reason
 
@@ -38,6 +38,8 @@ __all__ = [
     "is_tracking_settled",
     "tracked_condition",
 ]
+
+START_OVER = "To start over, delete the job and apply its original file"
 
 _MAX_RETRY_PLAN_S = 30.0
 """What a plan needs, such as a ConfigMap, may be created later, usually at once."""
@@ -82,7 +84,18 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
         return Decision(Stage.FAILED, next_attempt, Problem("DeadlineExceeded", text))
     if seen.aggregator is None and started is None and (missing := _missing_sites(seen)) is not None:
         return Decision(Stage.WAITING, next_attempt if resumes else attempt, missing)
-    return Decision(Stage.RUNNING, next_attempt, seen.refused or diagnose(seen.pods, seen.not_created), again_s=left)
+    why = seen.refused or find_stranded(seen.pods, seen.now) or diagnose(seen.pods, seen.not_created)
+    timers_s = (left, *(pod.stranded_in_s(seen.now) for pod in seen.pods))
+    again_s = min((each for each in timers_s if each is not None and each > 0), default=None)
+    return Decision(Stage.RUNNING, next_attempt, why or _empty_volume(seen), again_s=again_s)
+
+
+def _empty_volume(seen: Observed) -> Problem | None:
+    """Explain why an aggregator has no model although its job had one; it is not given a new first model."""
+    if seen.progress is None or seen.progress.HasField("latest") or "model" not in seen.status:
+        return None
+    text = f"the aggregator's volume has no journal; restore its files and delete the aggregator's pod. {START_OVER}"
+    return Problem("VolumeMissing", text)
 
 
 def _ended(seen: Observed, job: JobView) -> Decision:

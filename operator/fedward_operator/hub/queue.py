@@ -67,7 +67,8 @@ def standing_of(seen: Observed) -> Standing:
     for site in sites:
         takes_part = site in training or _is_ending(seen)
         is_needed = site in awaited or (takes_part and not gives_way)
-        turns[site] = Turn(demand=wanted if is_needed else Demand.STANDBY, order=order)
+        demand = wanted if is_needed else Demand.STANDBY
+        turns[site] = Turn(demand=demand, order=order, disconnected=_is_replaceable(seen, site))
     positions = (part.position for part in seen.site_jobs.values() if part.position is not None)
     position = max(positions, default=None) if stalled_since else None
     return Standing(turns, stalled_since, waits_for, position, None if gives_way else left_s)
@@ -87,6 +88,14 @@ def _has_admitted(seen: Observed, site: str) -> bool:
 def _has_failed(seen: Observed, site: str) -> bool:
     part = seen.site_jobs.get(site)
     return site in seen.revoked or (part is not None and part.ended and part.state == "Failed")
+
+
+def _is_replaceable(seen: Observed, site: str) -> bool:
+    """Return whether a site asks about a trainer on an unreachable node, and that trainer is not connected."""
+    part = seen.site_jobs.get(site)
+    if part is None or part.state != "NodeUnreachable" or seen.progress is None:
+        return False
+    return any(each.name == site and each.state in ("Lost", "Absent") for each in seen.progress.sites)
 
 
 def _serves(seen: Observed) -> bool:

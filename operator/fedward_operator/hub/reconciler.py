@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from dataclasses import replace
@@ -14,15 +15,16 @@ from pydantic import ValidationError
 from fedward_operator import naming
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn
 from fedward_operator.conditions import StatusWriter
-from fedward_operator.hub import resources
+from fedward_operator.hub import backup, resources
 from fedward_operator.hub.aggregators import Aggregators
 from fedward_operator.hub.cache import HubCaches, HubSiteJobView, network_policy_hash, own, service_content
 from fedward_operator.hub.certificates import HubAuthority
-from fedward_operator.hub.children import Manifest, Owner
-from fedward_operator.hub.decide import decide
-from fedward_operator.hub.observed import Decision, Observed, Stage
+from fedward_operator.hub.children import Manifest, Owner, owner_labels
+from fedward_operator.hub.decide import START_OVER, decide
+from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage
 from fedward_operator.hub.planner import Planner, PlanReference
 from fedward_operator.hub.queue import Standing, standing_of
 from fedward_operator.hub.settings import HubSettings
@@ -37,6 +39,7 @@ from fedward_protocol.reasons import Reason
 _log = logging.getLogger(__name__)
 
 _RETRY_REFUSED_S = 30.0
+_RETRY_RECORD_S = 5.0
 
 
 class HubReconciler:
@@ -68,7 +71,7 @@ class HubReconciler:
             return None
         job = view.read()
         metadata, status = job["metadata"], job["status"]
-        owner = Owner(*key, view.uid)
+        owner = Owner(*key, view.uid, None if metadata["uid"] == view.uid else metadata["uid"])
         if "deletionTimestamp" in metadata:
             self._aggregators.forget(key)
             await self._delete_site_jobs(key, None)
@@ -84,11 +87,21 @@ class HubReconciler:
                 await self._writer.write(owner.metadata, status, invalid)
             return None
 
+        return await self._reconcile_valid(owner, job, spec)
+
+    async def _reconcile_valid(self, owner: Owner, job: Manifest, spec: FederatedJobSpec) -> float | None:
+        status = job["status"]
+        if owner.restored_uid is not None:
+            await self._adopt_children(owner)
+            if "jobUid" not in status and (record := backup.read_record(job)) is not None:
+                await self._recover(owner, status, record)
+                return 0.0
+        record_s = await self._keep_record(owner, job)
         plan = await self._planner.ensure_plan(owner, spec, status)
         seen = self._observe(owner, job, spec, plan)
         decision = decide(seen)
         if decision.expired:
-            await self._client.delete(kinds.FEDERATED_JOB, *key, uid=owner.uid)
+            await self._client.delete(kinds.FEDERATED_JOB, *owner.key, uid=owner.object_uid)
             return None
         digest = None if isinstance(plan, Problem) else plan.digest
         if decision.attempt > status.get("attempt", 0) > 0 or (digest and not status.get("planDigest")):
@@ -107,8 +120,44 @@ class HubReconciler:
         delayed_s = await self._writer.update(owner.metadata, status, after)
         await self._connect(owner, seen, decision)
         retry_s = _RETRY_REFUSED_S if refused or not_tracked else None
-        timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s)
+        timers_s = (delayed_s, decision.again_s, standing.again_s, retry_s, record_s)
         return min((each for each in timers_s if each is not None), default=None)
+
+    async def _keep_record(self, owner: Owner, job: Manifest) -> float | None:
+        """Update the annotation that a backup needs; return when to try again if other work comes first."""
+        metadata = job["metadata"]
+        if self._writer.is_busy():
+            return _RETRY_RECORD_S
+        record = backup.record_of(job, owner.uid)
+        if record not in (None, metadata.get("annotations", {}).get(naming.RECORD)):
+            # The uid is a precondition: a new job of this name must not get the record.
+            changes = {"metadata": {"uid": owner.object_uid, "annotations": {naming.RECORD: record}}}
+            self._caches.jobs.put(await self._client.patch(kinds.FEDERATED_JOB, *owner.key, changes))
+        return None
+
+    async def _recover(self, owner: Owner, before: Manifest, record: backup.Record) -> None:
+        """Give a restored job its status."""
+        status = backup.restored_status(record)
+        plan = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(owner.name))
+        if plan is not None and (choices := (plan.get("data") or {}).get("choices.json")):
+            status["choices"] = json.loads(choices)
+        await self._writer.write(owner.metadata, before, status)
+        _log.info("a restored job continues", extra={"job": "/".join(owner.key), "attempt": status["attempt"]})
+
+    async def _adopt_children(self, owner: Owner) -> None:
+        """Own a restored job's objects again, so that they are deleted with it."""
+        caches, aggregator = self._caches, naming.aggregator(owner.name)
+        for kind, cache, name in (
+            (kinds.CONFIG_MAP, caches.plans, naming.plan(owner.name)),
+            (kinds.CLAIM, caches.claims, aggregator),
+            (kinds.SERVICE, caches.services, aggregator),
+            (kinds.NETWORK_POLICY, caches.network_policies, aggregator),
+            (kinds.SECRET, caches.secrets, naming.aggregator_tls(owner.name)),
+        ):
+            child = own(cache, owner, name)
+            if child is not None and child.controller != owner.object_uid:
+                changes = {"metadata": {"ownerReferences": [owner.reference]}}
+                await self._client.patch(kind, owner.namespace, name, changes)
 
     def _observe(self, owner: Owner, job: Manifest, spec: FederatedJobSpec, plan: PlanReference | Problem) -> Observed:
         caches, now, attempt = self._caches, self._now(), job["status"].get("attempt", 0)
@@ -152,12 +201,20 @@ class HubReconciler:
         if plan.lost is not None:
             return plan.lost
         try:
+            if owner.restored_uid and decision.stage in ENDED and not self._caches.aggregators.of(owner.key):
+                # It never runs. `fedward report` takes image and user from it to read the volume.
+                template = resources.aggregator_job(owner, spec, decision.attempt, self._settings, has_model=True)
+                template["spec"]["suspend"] = True
+                self._caches.aggregators.put(await self._client.apply(kinds.JOB, template))
             if decision.stage in (Stage.SUSPENDED, Stage.FAILED) or decision.stops_trainers:
                 await self._stop(owner, spec, plan, keep_ended=decision.stage is not Stage.SUSPENDED)
             elif decision.stage is Stage.RUNNING:
                 claim = self._caches.claims.get((owner.namespace, naming.aggregator(owner.name)))
                 if claim is not None and claim.owner != owner.uid:
                     return Problem("VolumePending", "the volume of a deleted job with this name is being deleted")
+                has_journal = "model" in job["status"] or (owner.restored_uid and job["status"]["attempt"])
+                if has_journal and (claim is None or claim.deleting):
+                    return _missing_claim(owner)
                 await self._run(owner, spec, plan, decision.attempt, turns, has_model="model" in job["status"])
         except ApiError as error:
             if not error.is_final and not (error.is_gone and "namespace" in error.message):
@@ -194,7 +251,6 @@ class HubReconciler:
         writes = await self._site_job_writes(owner, spec, plan, outdated, turns, suspend=False)
         if own(caches.claims, owner, name) is None:
             writes.append(apply(kinds.CLAIM, resources.claim(owner, self._settings), force=False))
-            has_model = False
         service = resources.service(owner)
         found = own(caches.services, owner, name)
         if found is None or found.content != service_content(service["spec"]):
@@ -238,11 +294,28 @@ class HubReconciler:
         plan_text = (await self._planner.text(owner, plan) if attempts else "", plan.digest)
         manifests = (
             resources.site_job(
-                owner, spec, site, plan_text, self._settings, attempt=attempt, suspend=suspend, turn=turns.get(site)
+                owner,
+                spec,
+                site,
+                plan_text,
+                self._settings,
+                attempt=attempt,
+                suspend=suspend,
+                turn=turns.get(site),
+                gpus=self._gpus(owner, spec, site),
             )
             for site, attempt in attempts.items()
         )
         return [self._client.apply(kinds.SITE_JOB, manifest) for manifest in manifests]
+
+    def _gpus(self, owner: Owner, spec: FederatedJobSpec, site: str) -> int | None:
+        """Return a site's GPUs. They are chosen once, because the hospital approves them."""
+        namespace = naming.site_namespace(site)
+        found = self._caches.site_jobs.get((namespace, naming.site_job(owner.name, owner.namespace)))
+        if found is not None and found.owner == owner.uid:
+            return found.gpus
+        heartbeat = self._caches.heartbeats.get((namespace, naming.HEARTBEAT))
+        return resources.gpus_at(spec, heartbeat.offer if heartbeat else FederatedSiteStatus())
 
     async def _stop(self, owner: Owner, spec: FederatedJobSpec, plan: PlanReference, *, keep_ended: bool) -> None:
         """Delete the aggregator's Job and suspend the trainers; volumes and checkpoints stay."""
@@ -256,7 +329,7 @@ class HubReconciler:
         writes += [
             self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
             for each in self._caches.aggregators.of(owner.key)
-            if each.owner == owner.uid and not each.deleting and not (keep_ended and each.ended)
+            if each.owner == owner.uid and not each.deleting and not (keep_ended and (each.ended or each.suspended))
         ]
         await _all(writes)
 
@@ -291,6 +364,14 @@ async def _all(writes: list[Coroutine[Any, Any, Any]]) -> None:
     for result in await asyncio.gather(*writes, return_exceptions=True):
         if isinstance(result, BaseException):
             raise result
+
+
+def _missing_claim(owner: Owner) -> Problem:
+    labels = " ".join(f"{name}={value}" for name, value in owner_labels(owner).items())
+    text = (
+        f'the claim "{naming.aggregator(owner.name)}" with the journal is missing; restore it with the labels {labels}'
+    )
+    return Problem("VolumeMissing", f"{text}. {START_OVER}")
 
 
 def _explain(error: ApiError) -> Problem:

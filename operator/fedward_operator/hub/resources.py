@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn
 from fedward_operator.hub.children import (
     AGGREGATOR,
@@ -86,6 +87,7 @@ def aggregator_job(
             *("--plan", "/plan/plan.json", "--attempt", str(attempt), "--state", "/state", "--tls", "/tls"),
             *("--listen", f"0.0.0.0:{PORT}", "--metrics", f"0.0.0.0:{METRICS_PORT}"),
             *("--initial", "/initial/model.safetensors"),
+            *(["--wait-for-repair"] if spec.wait_for_repair else []),
         ],
         mounts=[_PLAN, mount("tmp", TMP), mount("state"), mount("initial", read=True), mount("tls", read=True)],
     )
@@ -150,6 +152,17 @@ def _first_model(spec: FederatedJobSpec, settings: HubSettings) -> tuple[list[Ma
     return [copy, initialise], [scratch, source_volume, {"name": "weights", "emptyDir": {}}]
 
 
+def gpus_at(spec: FederatedJobSpec, offer: FederatedSiteStatus) -> int | None:
+    """Return the GPUs of a site's trainer for a job with `resources.gpu.upTo`; None for any other job."""
+    gpu, script = spec.resources.gpu, spec.model.script
+    if gpu is None or gpu.up_to is None:
+        return None
+    fewest = gpu.count
+    if script is not None and offer.gpus and offer.version.startswith(("0.1.", "0.2.")):
+        fewest = max(fewest, script.processes)  # its trainer cannot start fewer processes, so it rejects the job
+    return max(fewest, min(offer.gpus, gpu.up_to))
+
+
 def site_job(
     owner: Owner,
     spec: FederatedJobSpec,
@@ -160,8 +173,9 @@ def site_job(
     attempt: int,
     suspend: bool,
     turn: Turn | None = None,
+    gpus: int | None = None,
 ) -> Manifest:
-    """Return the SiteJob of one site; `plan` is its text and digest."""
+    """Return the SiteJob of one site; `plan` is its text and digest, and `gpus` its share of `resources.gpu.upTo`."""
     text, digest = plan
     document: Manifest = {
         "job": {"namespace": owner.namespace, "name": owner.name, "uid": owner.uid},
@@ -180,6 +194,8 @@ def site_job(
         "podTemplate": spec.pod_template.model_dump(mode="json", by_alias=True, exclude_none=True),
         "backoffLimit": spec.backoff_limit,
     }
+    if (gpu := document["resources"].get("gpu")) and gpu.pop("upTo", None) and gpus is not None:
+        gpu["count"] = gpus
     if spec.image is not None:
         document["image"] = spec.image
     metadata = {

@@ -33,7 +33,7 @@ from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.wire import federation_pb2 as pb
 
 _UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
-_HEALTHY = ("Pending", "Waiting", "Starting", "Suspended", "Completed", *TAKES_PART)
+_HEALTHY = ("Pending", "Waiting", "Queued", "Starting", "Suspended", "Completed", *TAKES_PART)
 """Site states that need no attention; any other one is the reason why its trainer does not run."""
 NOT_OFFERED = "HubDoesNotTrack"
 LOGGED = "Logged"
@@ -99,6 +99,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     document: Status = {
         "observedGeneration": seen.generation,
         "planDigest": plan_digest,
+        "jobUid": before.get("jobUid"),
         "attempt": decision.attempt,
         "startTime": start_time,
         "completionTime": before.get("completionTime") or (conditions.show_time(seen.now) if stage in ENDED else None),
@@ -219,7 +220,9 @@ def _site_state(
     if site_job is not None and site_job.answered == site_job.attempt:
         state, reason, message = site_job.state, site_job.reason, site_job.message
     # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason says more.
-    has_no_slot = state == "Waiting" and progress is not None and progress.state == "Lost"
+    has_no_slot = (
+        state in ("Waiting", "Queued", "NodeUnreachable") and progress is not None and progress.state == "Lost"
+    )
     is_known = progress is not None and progress.state != "Absent" and not has_no_slot
     if stage is Stage.RUNNING and progress and is_known and state not in _UNAVAILABLE:
         state, reason = progress.state, progress.reason

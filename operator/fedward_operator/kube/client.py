@@ -6,7 +6,7 @@ import asyncio
 import json
 import ssl
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 from urllib.parse import urlencode, urlsplit
@@ -25,7 +25,7 @@ _PAGE = 100
 _MAX_CONCURRENT_REQUESTS = 24
 _REQUEST_TIMEOUT = aiohttp.ClientTimeout(total=30)
 _WATCH_S = 290
-# The API server sends a bookmark every minute. `connect` also limits how long a proxy may take.
+# Most kinds get a bookmark every minute. `connect` also limits how long a proxy may take.
 _WATCH_TIMEOUT = aiohttp.ClientTimeout(total=None, connect=30, sock_connect=30, sock_read=90)
 
 _METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
@@ -217,7 +217,7 @@ class Client:
                 limits=_WATCH_TIMEOUT,
             )
             async with response:
-                async for line in response.content:
+                async for line in _until_silent(response.content):
                     event = json.loads(line)
                     if event["type"] == "ERROR":
                         status = event["object"]
@@ -262,6 +262,13 @@ class Client:
             self._count(verb, 0)
             message = f"{verb} {subject} at {self.configuration.host}: {type(error).__name__}: {error}"
             raise UnavailableError(message) from error
+
+
+async def _until_silent(lines: aiohttp.StreamReader) -> AsyncIterator[bytes]:
+    """End a silent watch without an error. It may be a quiet one or a dead connection; the next request shows which."""
+    with suppress(aiohttp.SocketTimeoutError):
+        async for line in lines:
+            yield line
 
 
 def _response_error(response: aiohttp.ClientResponse, body: bytes) -> ApiError:

@@ -24,6 +24,8 @@ CountRestart = Callable[[str, str], None]
 """Counts failed watches by the plural of their kind and by cause."""
 
 _BACKOFF = Backoff(first=0.25, cap=15.0)
+_QUIET_S = 30.0
+"""A watch that lasts this long works, also without events: the API server sends no bookmarks for some kinds."""
 
 
 def key_of(item: Object) -> Key:
@@ -151,14 +153,17 @@ class Informer:
 
     async def _watch(self, version: str) -> str:
         """Apply events until the API server ends the watch, and return the version reached."""
-        received = False
+        loop = asyncio.get_running_loop()
+        received, began = False, loop.time()
         async for event, item in self._client.watch(self.kind, self._namespace, self._selector, version):
             self._failures, received = 0, True
             version = item["metadata"]["resourceVersion"]
             if event != "BOOKMARK":
                 self.update(event, item)
-        if not received:
-            raise UnavailableError("the watch ended without an event")
+        if loop.time() - began >= _QUIET_S:
+            self._failures = 0
+        elif not received:
+            raise UnavailableError("the watch ended at once, without an event")
         return version
 
     def update(self, event: str | None, item: Object) -> None:

@@ -21,6 +21,8 @@ from fedward_operator.site.queue import Place
 from fedward_protocol.reasons import Reason
 
 RETRY_REFUSED_S = 30.0
+FRESH_POD = 5
+"""Exit code of a trainer whose program keeps failing."""
 _REPLACE_AFTER = timedelta(minutes=1)
 _EVICTIONS_WITHIN = timedelta(days=1)
 
@@ -53,6 +55,8 @@ class ObservedSiteJob:
         not_created: why Kubernetes created no pod for it.
         refused: why the API server refused an object.
         place: where it stands if it is not selected.
+        stranded: the remedy for a pod that does not stop.
+        may_replace: another trainer can safely run although such a pod exists.
     """
 
     spec: SiteJobSpec
@@ -66,6 +70,8 @@ class ObservedSiteJob:
     refused: Problem | None
     now: datetime
     place: Place = field(default_factory=Place)
+    stranded: Problem | None = None
+    may_replace: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +82,7 @@ class SiteJobDecision:
     reason: Problem | None
     again_s: float | None = None
     replaces_trainer: bool = False
+    restarts: int = 0
 
 
 def decide(seen: ObservedSiteJob) -> SiteJobDecision:
@@ -91,7 +98,26 @@ def decide(seen: ObservedSiteJob) -> SiteJobDecision:
         case Admitted(seconds=seconds):
             if not seen.is_selected:
                 return SiteJobDecision(SiteJobStage.WAITING, _without_slot(seen), seconds)
-            return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
+            return _running(seen, seconds)
+
+
+def _running(seen: ObservedSiteJob, seconds: float | None) -> SiteJobDecision:
+    trainer = seen.trainer
+    if seen.stranded is not None:
+        # Kubernetes replaces a pod only once it has failed, which a dead node never reports.
+        is_blocked = trainer is not None and any(
+            pod.controller == trainer.uid and pod.is_stranded(seen.now) for pod in seen.pods
+        )
+        return SiteJobDecision(SiteJobStage.RUNNING, seen.stranded, seconds, is_blocked and seen.may_replace)
+    if trainer is not None and trainer.suspended:
+        why = Problem("Queued", "the hospital's scheduler has suspended the trainer; it resumes by itself")
+        return SiteJobDecision(SiteJobStage.RUNNING, why, seconds)
+    return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
+
+
+def restarts_of(status: Mapping[str, Any], attempt: int) -> int:
+    """Return how many fresh pods this attempt has used."""
+    return int(status.get("restarts", 0)) if status.get("attempt") == attempt else 0
 
 
 def _without_slot(seen: ObservedSiteJob) -> Problem:
@@ -123,8 +149,17 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
     pods = [pod for pod in seen.pods if pod.controller == job.uid]
     if job.failed is None:
         return _evicted_too_often(seen, pods)
+    # The Job's message is read because the pod's status may arrive later.
+    if f"exit code {FRESH_POD} " in job.failed[1] and job.restarts < seen.spec.backoff_limit:
+        why = Problem("Restarting", "the training program kept failing; a fresh pod follows")
+        is_counted = restarts_of(seen.status, seen.spec.attempt) > job.restarts
+        return SiteJobDecision(SiteJobStage.WAITING, why, replaces_trainer=is_counted, restarts=job.restarts + 1)
     lost = sum(pod.lost_with_node for pod in pods)
-    if job.failed[0] == "BackoffLimitExceeded" and lost and job.failures - lost <= seen.spec.backoff_limit:
+    if (
+        job.failed[0] == "BackoffLimitExceeded"
+        and lost
+        and job.restarts + job.failures - lost <= seen.spec.backoff_limit
+    ):
         return _replace(job, seen.now)
     problem = diagnose(seen.pods, seen.not_created)
     reason, message = job.failed

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from fedward_operator import conditions, naming
+from fedward_operator.api.job import MUTABLE_OF_SITE_JOB
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.site.cache import SiteCaches, SiteSettings
@@ -15,7 +16,15 @@ from fedward_protocol.reasons import Reason, describe
 
 _FIELDS = ("attempt", "state", "approvalDigest", "startedAt")
 _CONDITION_FIELDS = ("type", "status", "reason", "lastTransitionTime")
-_FIXED_SENTENCES = ("Suspended", "WaitingForRelease", "Completed", "NodeRestarted", "EvictedTooOften")
+_FIXED_SENTENCES = (
+    "Suspended",
+    "WaitingForRelease",
+    "Completed",
+    "NodeRestarted",
+    "EvictedTooOften",
+    "Queued",
+    "Restarting",
+)
 """Reasons whose message the reconciler writes without any text from the cluster."""
 _WITHHELD = "the details stay at the hospital, in kubectl describe sjob"
 
@@ -49,6 +58,15 @@ def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -
     return describe(Reason(reason)) if reason in tuple(Reason) else _WITHHELD
 
 
+def _is_copy_of(source: SiteJobView, copy: SiteJobView) -> bool:
+    """Return whether both are one request. A restored hub's SiteJob has a new uid, and must keep its approval."""
+    if source.uid == copy.hub_uid:
+        return True
+    names = (source.spec.keys() | copy.spec.keys()) - set(MUTABLE_OF_SITE_JOB)
+    is_same = "planDigest" in names and all(source.spec.get(name) == copy.spec.get(name) for name in names)
+    return is_same and source.spec["attempt"] >= copy.spec["attempt"]
+
+
 class Mirror:
     """Reconciles the two copies of a SiteJob. It must not run before the hub's SiteJobs are known."""
 
@@ -61,11 +79,12 @@ class Mirror:
         copy = self._caches.site_jobs.get((self._namespace, name))
         if source is not None and source.deleting:
             source = None
-        if copy is not None and (source is None or source.uid != copy.hub_uid):
+        if copy is not None and (source is None or not _is_copy_of(source, copy)):
             if not copy.deleting:
                 await self._client.delete(kinds.SITE_JOB, self._namespace, name, copy.uid)
         elif source is not None:
-            if copy is None or (copy.hub_generation, copy.turn) != (source.generation, source.turn):
+            current = (source.uid, source.generation, source.turn)
+            if copy is None or (copy.hub_uid, copy.hub_generation, copy.turn) != current:
                 await self._copy_spec(source)
             elif copy.status.get("observedGeneration") == copy.generation:
                 await self._copy_status(source, copy)

@@ -17,7 +17,7 @@ from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import ApiError, Client
-from fedward_operator.pods import Problem, explain_refusal
+from fedward_operator.pods import Problem, explain_refusal, find_stranded
 from fedward_operator.site import resources
 from fedward_operator.site.admission import (
     Admitted,
@@ -95,21 +95,25 @@ class SiteJobReconciler:
 
     async def _reconcile(self, job: SiteJobView, policy: SitePolicySpec | None) -> float | None:
         name, spec = job.name, SiteJobSpec.model_validate(job.spec)
+        about = {"namespace": self._settings.namespace, "name": name, "uid": job.uid}
+        if job.retry not in (None, job.status.get("retry")) and "conditions" in job.status:
+            await self._retry(job, about)
+            return 0.0
         seen = self._observe(job, spec, policy)
         decision = decide(seen)
-        if policy is not None and isinstance(seen.verdict, Admitted) and decision.stage is SiteJobStage.RUNNING:
-            refused = await self._run(job, spec, policy, seen.verdict)
+        if decision.replaces_trainer and seen.trainer is not None:
+            await self._client.delete(kinds.JOB, seen.trainer.namespace, seen.trainer.name, seen.trainer.uid)
+        elif policy is not None and isinstance(seen.verdict, Admitted) and decision.stage is SiteJobStage.RUNNING:
+            may_start = seen.stranded is None or seen.may_replace
+            refused = await self._run(job, spec, policy, seen.verdict, may_start=may_start)
             if refused is not None:
                 seen = self._observe(job, spec, policy, refused)
                 decision = decide(seen)
-        elif decision.replaces_trainer and seen.trainer is not None:
-            await self._client.delete(kinds.JOB, seen.trainer.namespace, seen.trainer.name, seen.trainer.uid)
         elif decision.stage is SiteJobStage.FAILED and find_outcome(job.status, spec.attempt):
             await self._stop(name)  # only once the failure is recorded: the evicted pods go with their Job
         elif decision.stage in (SiteJobStage.REFUSED, SiteJobStage.WAITING, SiteJobStage.SUSPENDED):
             await self._stop(name)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
-        about = {"namespace": self._settings.namespace, "name": name, "uid": job.uid}
         # All sites of a job wait for this one's admission.
         is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(
             job.status.get("conditions") or ()
@@ -121,6 +125,18 @@ class SiteJobReconciler:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
         timers_s = [each for each in (delayed_s, decision.again_s, retry_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    async def _retry(self, job: SiteJobView, about: Mapping[str, str]) -> None:
+        """Forget a failure at the hospital's request, so that a trainer joins the same attempt again."""
+        status = {**job.status, "retry": job.retry}
+        if conditions.holds(job.status["conditions"], "Failed"):
+            for each in self._caches.trainers.of(job.name):
+                await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
+                self._caches.trainers.drop((each.namespace, each.name))
+            status["conditions"] = [each for each in job.status["conditions"] if each["type"] != "Failed"]
+            status["state"] = "Starting"
+            status.pop("restarts", None)
+        await self._writer.write(about, job.status, status)
 
     def _deadlines_s(self, name: str, status: Mapping[str, Any]) -> list[float]:
         """Return the seconds until a job stops holding a slot although no object changes."""
@@ -135,6 +151,7 @@ class SiteJobReconciler:
         trainer = caches.trainer_of(job)
         refusals = caches.refusals.of((trainer.namespace, trainer.name)) if trainer else []
         place = self._places(policy, now, job.name).get(job.name, Place("WaitingForTurn"))
+        has_claim = caches.claims.get((self._settings.namespace, naming.state(job.name))) is not None
         return ObservedSiteJob(
             spec=spec,
             generation=job.generation,
@@ -147,6 +164,9 @@ class SiteJobReconciler:
             refused=refused,
             now=now,
             place=place,
+            stranded=find_stranded(caches.pods.of(job.name), now),
+            # The old trainer may still run. It must neither share a volume with the new one nor take its session.
+            may_replace=not has_claim and job.turn is not None and job.turn.disconnected,
         )
 
     def _admit(self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> Verdict:
@@ -186,7 +206,7 @@ class SiteJobReconciler:
         self._last_places, self._last_occupants = places, occupants
 
     async def _run(
-        self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted
+        self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted, *, may_start: bool
     ) -> Problem | None:
         """Create or restore the objects of a running trainer; return why the API server refused that."""
         caches, settings, now = self._caches, self._settings, self._now()
@@ -212,7 +232,7 @@ class SiteJobReconciler:
                 writes.append(self._apply("claims", kinds.CLAIM, claim))
             occupants = self._occupants()
             has_room = job.name not in occupants and len(occupants) < policy.concurrency
-            if has_room and not any(each.attempt == spec.attempt for each in trainers):
+            if may_start and has_room and not any(each.attempt == spec.attempt for each in trainers):
                 writes.append(self._start(resources.trainer_job(job, spec, admitted, policy, basis, settings)))
             await asyncio.gather(*writes)
         except ValueError as error:

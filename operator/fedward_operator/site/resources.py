@@ -23,6 +23,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.pods import TMP, failure_policy, mount, restricted_container, restricted_pod
 from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
 from fedward_operator.site.cache import SiteSettings
+from fedward_operator.site.decide import FRESH_POD, restarts_of
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
 from fedward_protocol.job_token import Budget, JobToken, sign
@@ -94,6 +95,8 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
         content.append(policy.bandwidth)
     if policy.keep_case_scores:
         content.append("keepCaseScores")
+    if policy.queue or policy.trainer_labels or policy.trainer_annotations:
+        content.append([policy.queue, policy.trainer_labels, policy.trainer_annotations])
     text = json.dumps(content, sort_keys=True, default=lambda model: model.model_dump(exclude_defaults=True))
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
@@ -153,19 +156,40 @@ def trainer_job(
     basis: str,
     settings: SiteSettings,
 ) -> Manifest:
+    restarts = restarts_of(owner.status, job.attempt)
     labels = {
+        **(policy.trainer_labels or {}),
         naming.LABEL_COMPONENT: "trainer",
         naming.LABEL_SITE_JOB: owner.name,
         naming.LABEL_ATTEMPT: str(job.attempt),
         naming.TRAINER_DIGEST: basis,
     }
+    pod = _trainer_pod(owner, labels, admitted, policy, state_volume(job, policy, settings), settings)
+    pod["spec"]["containers"][0]["env"] += _program_environment(job, admitted, restarts)
     spec = {
-        "backoffLimit": job.backoff_limit,
+        "backoffLimit": job.backoff_limit - restarts,
         "podReplacementPolicy": "Failed",
-        "podFailurePolicy": failure_policy({"trainer": REFUSED}),
-        "template": _trainer_pod(owner, labels, admitted, policy, state_volume(job, policy, settings), settings),
+        # A pod cannot know that it is its Job's last, which must report the failure. So a fresh pod gets a new Job.
+        "podFailurePolicy": failure_policy({"trainer": REFUSED}, FRESH_POD),
+        "template": pod,
     }
-    return _owned(kinds.JOB, naming.trainer_job(owner.name, job.attempt), owner, labels, settings, spec=spec)
+    manifest = _owned(kinds.JOB, naming.trainer_job(owner.name, job.attempt), owner, labels, settings, spec=spec)
+    if restarts:
+        manifest["metadata"]["labels"][naming.LABEL_RESTARTS] = str(restarts)
+    if policy.queue is not None:
+        manifest["metadata"]["labels"][naming.LABEL_QUEUE] = policy.queue
+        spec["suspend"] = True  # so that it does not bypass the queue while Kueue's webhook is away
+    if policy.trainer_annotations:
+        manifest["metadata"]["annotations"] = dict(policy.trainer_annotations)
+        pod["metadata"]["annotations"] |= policy.trainer_annotations
+    return manifest
+
+
+def _program_environment(job: SiteJobSpec, admitted: Admitted, restarts: int) -> Iterator[Manifest]:
+    yield {"name": "FEDWARD_FRESH_PODS", "value": str(job.backoff_limit - restarts)}
+    script, gpus = Plan.parse(job.plan.encode()).model.script, sum((admitted.gpus or {}).values())
+    if script is not None and 0 < gpus < script.processes:  # with resources.gpu.upTo
+        yield {"name": "FEDWARD_PROCESSES", "value": str(gpus)}
 
 
 def _trainer_pod(

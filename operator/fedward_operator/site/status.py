@@ -26,7 +26,7 @@ def build_status(
     started = of_attempt.get("startedAt")
     if decision.stage is SiteJobStage.RUNNING and started is None:
         started = conditions.show_time(seen.now)
-    is_stalled = decision.stage is SiteJobStage.RUNNING and state != "Training"
+    is_stalled = decision.stage is SiteJobStage.RUNNING and state not in ("Training", "Queued")
     is_queued = reason is not None and reason.reason in WITHOUT_SLOT
     findings = tuple(_conditions(seen, decision))
     document = {
@@ -39,6 +39,8 @@ def build_status(
         "approvedDigest": approval_digest if approval else None,
         "startedAt": started,
         "stalledSince": of_attempt.get("stalledSince", conditions.show_time(seen.now)) if is_stalled else None,
+        "restarts": max(of_attempt.get("restarts", 0), decision.restarts) or None,
+        "retry": before.get("retry"),
         "queuePosition": seen.place.position if is_queued else None,
         "requeued": None if state == "Training" else _requeued(seen, of_attempt),
         "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),

@@ -36,6 +36,7 @@ class SiteJobView:
     approved: str | None = None
     approver: str = ""
     turn: Turn | None = None
+    retry: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,6 +78,7 @@ def view_site_job(item: Object) -> SiteJobView:
         approved=annotations.get(naming.APPROVED),
         approver=annotations.get(naming.APPROVER, "")[:256],
         turn=read_turn(annotations),
+        retry=annotations.get(naming.RETRY, "")[:256] or None,
     )
 
 

@@ -1,0 +1,67 @@
+"""Decide when a silent training program counts as hanging, from the silences that it has shown before."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Hashable
+
+_TIMES_USUAL = 20
+_FEWEST_STEPS = 3
+_SHORTEST_S, _LONGEST_S = 60.0, 900.0
+
+
+def least_silence_s(deadline_s: float) -> float:
+    """Return the silence that is always allowed: a round's deadline, but 1 to 15 minutes."""
+    return min(max(deadline_s, _SHORTEST_S), _LONGEST_S)
+
+
+class Watchdog:
+    """The silences of a program during its tasks.
+
+    A silence is suspicious only where the program has shown how long it takes: between training steps, and anywhere in
+    a kind of task that it has completed with reports. Each alarm raises the limit, in case it was a false one.
+
+    Args:
+        least_s: silence that is always allowed.
+    """
+
+    def __init__(self, least_s: float, clock: Callable[[], float] = time.monotonic) -> None:
+        self._least_s, self._clock = least_s, clock
+        self._longest_s = 0.0
+        self._completed: set[Hashable] = set()
+        self._kind: Hashable = None
+        self._heard_at = clock()
+        self._reports = self._steps = 0
+        self._is_between_steps = False
+
+    def begin(self, kind: Hashable) -> None:
+        """Start to time a task; tasks of one kind do the same work."""
+        self._kind, self._heard_at = kind, self._clock()
+        self._reports = self._steps = 0
+        self._is_between_steps = False
+
+    def report(self, stage: str, fraction: float) -> None:
+        self._measure()
+        self._reports += 1
+        self._steps += stage == "train"
+        self._is_between_steps = stage == "train" and fraction < 1 and self._steps >= _FEWEST_STEPS
+
+    def complete(self) -> None:
+        self._measure()
+        if self._reports:
+            self._completed.add(self._kind)
+
+    def limit_s(self) -> float | None:
+        """Return how long the program may be silent from now on; None if there is no limit."""
+        if not self._is_between_steps and self._kind not in self._completed:
+            return None
+        return max(self._least_s, _TIMES_USUAL * self._longest_s)
+
+    def alarm(self) -> None:
+        """Record that the limit was exceeded."""
+        self._least_s = 4 * (self.limit_s() or self._least_s)
+
+    def _measure(self) -> None:
+        now = self._clock()
+        self._longest_s = max(self._longest_s, now - self._heard_at)
+        self._heard_at = now

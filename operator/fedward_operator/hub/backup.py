@@ -1,0 +1,90 @@
+"""What a FederatedJob needs to survive a backup. Nothing here reads or writes anything.
+
+A restored object has a new uid and no status, but keeps its annotations. So the operator copies into one annotation the
+uid that is in the job's plan, and the part of the status that cannot be observed again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from pydantic import ConfigDict, Field, ValidationError
+
+from fedward_operator import conditions, naming
+from fedward_operator.api.common import Resource
+from fedward_operator.api.job import MUTABLE, FederatedJobStatus
+
+Object = Mapping[str, Any]
+
+_ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
+_AT_THE_END = ("completionTime", "round", "model")
+_LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
+
+
+class Record(Resource):
+    """The content of the annotation."""
+
+    model_config = ConfigDict(extra="ignore")
+
+    uid: str = Field(min_length=8, max_length=63, description="The uid in the job's plan")
+    digest: str = Field(description="Of the job's name and spec, so that an edited copy is a new job")
+    status: FederatedJobStatus = Field(description="What a restored job begins with")
+
+
+def read_record(job: Object) -> Record | None:
+    """Return a job's record; None if it has none, or that of another job."""
+    text = (job["metadata"].get("annotations") or {}).get(naming.RECORD)
+    try:
+        record = Record.model_validate_json(text) if text else None
+    except ValidationError:
+        return None
+    return record if record is not None and record.digest == _digest(job) else None
+
+
+def job_uid(job: Object) -> str:
+    """Return the uid by which plan, sites and ledgers know a job: that of its object before any restore."""
+    if known := (job.get("status") or {}).get("jobUid"):
+        return str(known)
+    record = read_record(job)
+    return record.uid if record else str(job["metadata"]["uid"])
+
+
+def record_of(job: Object, uid: str) -> str | None:
+    """Return the annotation for a job; None while it has no plan. It does not change from round to round."""
+    status = job["status"]
+    if not status.get("planDigest"):
+        return None
+    current = status.get("conditions") or ()
+    has_ended = conditions.find_outcome(current) is not None
+    kept = {name: status[name] for name in (*_ALWAYS, *(_AT_THE_END if has_ended else ())) if name in status}
+    kept["conditions"] = [each for each in current if each["type"] in _LASTING and each["status"] == "True"]
+    kept["sites"] = [
+        {"name": site["name"], "state": site["state"] if has_ended else "Pending"} for site in status.get("sites") or ()
+    ]
+    if has_ended and "score" in status:
+        kept["metrics"] = {name: value for name, value in status["metrics"].items() if value == status["score"]}
+    if not has_ended and "model" in status:
+        # Any model shows that the volume must not be empty.
+        before = read_record(job)
+        model = before.status.model if before else None
+        kept["model"] = model.model_dump(mode="json") if model else status["model"]
+    return json.dumps({"uid": uid, "digest": _digest(job), "status": kept}, sort_keys=True, separators=(",", ":"))
+
+
+def restored_status(record: Record) -> dict[str, Any]:
+    """Return the first status of a restored job."""
+    status = record.status.model_dump(mode="json", by_alias=True, exclude_none=True)
+    is_stopped = conditions.find_outcome(status["conditions"]) or conditions.holds(status["conditions"], "Suspended")
+    if status["attempt"] and not is_stopped:
+        # The journal may be older than the receipts at the gateways, which send an update once in each attempt.
+        status["attempt"] += 1
+    return status | {"jobUid": record.uid}
+
+
+def _digest(job: Object) -> str:
+    fixed = {name: value for name, value in job.get("spec", {}).items() if name not in MUTABLE}
+    content = [job["metadata"]["namespace"], job["metadata"]["name"], fixed]
+    return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
