@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import MappingProxyType
 
 import numpy as np
 import pytest
@@ -15,7 +16,8 @@ from tests.process.toy_federation import federate
 from tests.unit.node.factories import make_plan
 
 from fedward_node.trainer import program as trainer_program
-from fedward_node.trainer.program import ProgramProcess, Task, create_first_model
+from fedward_node.trainer.program import FreshPodError, ProgramProcess, Task, create_first_model
+from fedward_node.trainer.watchdog import Watchdog
 from fedward_protocol.plan import Data, JobIdentity, Model, Plan, Rounds, Script, Training
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -84,6 +86,7 @@ async def started(
     processes: int = 1,
     site: str = "north",
     training: Training = TWO_STEPS,
+    options: Mapping[str, object] = MappingProxyType({}),
     **shapes: tuple[int, ...],
 ) -> AsyncIterator[ProgramProcess]:
     """Start a program in a folder that holds a first model of zeros."""
@@ -97,7 +100,7 @@ async def started(
         rounds=Rounds(count=2, quorum=1, deadline_s=60, grace_s=0),
     )
     write_tensors(folder / "0.safetensors", {name: np.zeros(shape, "f4") for name, shape in shapes.items()})
-    program = ProgramProcess(plan, site, [folder], folder / f"state-{site}")
+    program = ProgramProcess(plan, site, [folder], folder / f"state-{site}", **options)
     try:
         await program.start()
         yield program
@@ -305,3 +308,21 @@ def test_a_program_for_several_gpus_creates_the_first_model_without_any(tmp_path
 def test_a_gpu_before_connect_is_explained(tmp_path):
     with pytest.raises(RefusedError, match=r"only after fedward\.connect"):
         first_model(tmp_path, "raise RuntimeError('No CUDA GPUs are available')", processes=1)
+
+
+async def test_a_hanging_program_is_restarted_and_leaves_its_stack_in_the_log(tmp_path, capfd):
+    work = "model['w'] += 1; [task.progress(0.1) for _ in range(3 * is_first)]; time.sleep(1e6 * is_first)"
+    async with started(tmp_path, SMALL.format(work=work), options={"watchdog": Watchdog(0.5)}, w=(2, 2)) as program:
+        await program.run(round_of(tmp_path, 1), lambda progress: None)
+    assert read_tensors(tmp_path / "1.safetensors")["w"].tolist() == [[1, 1], [1, 1]]
+    assert 'train.py", line 11 in <module>' in capfd.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("work", "error"),
+    [("1 / 0", FreshPodError), ("model['w'] += np.nan", RefusedError), ("import missing", RefusedError)],
+)
+async def test_only_a_program_that_keeps_crashing_asks_for_a_fresh_pod(tmp_path, work, error):
+    async with started(tmp_path, SMALL.format(work=work), options={"has_fresh_pods": True}, w=(2, 2)) as program:
+        with pytest.raises(error):
+            await program.run(round_of(tmp_path, 1), lambda progress: None)

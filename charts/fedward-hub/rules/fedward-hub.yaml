@@ -20,6 +20,7 @@ groups:
     expr: |-
       max by (job_namespace, job_name, site) (fedward_aggregator_site_state{state=~"Lost|Failed"}) == 1
         and on (job_namespace, job_name) fedward_aggregator_state{state=~"Waiting|Training|Aggregating|Evaluating"} == 1
+        unless on (job_namespace, job_name, site) fedward_operator_job_site_state{state=~"Waiting|Queued"} == 1
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -47,6 +48,7 @@ groups:
       sum by (job_namespace, job_name) (fedward_aggregator_site_connected)
         < on (job_namespace, job_name) max by (job_namespace, job_name) (fedward_aggregator_quorum)
         and on (job_namespace, job_name) fedward_aggregator_state{state="Training"} == 1
+        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn"} == 1
     for: 2m
     labels: {severity: critical}
     annotations:
@@ -59,6 +61,7 @@ groups:
       (time() - fedward_aggregator_round_deadline_timestamp_seconds) > 0
         and on (job_namespace, job_name) fedward_aggregator_round_deadline_timestamp_seconds > 0
         and on (job_namespace, job_name) fedward_aggregator_state{state=~"Waiting|Training|Aggregating|Evaluating"} == 1
+        unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn"} == 1
     for: 15m
     labels: {severity: critical}
     annotations:
@@ -85,6 +88,24 @@ groups:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} failed'
       description: The Failed condition of the job contains the reason. This alert resolves after one hour.
       runbook_url: docs/alerts.md#fedwardjobfailed
+
+  - alert: FedwardJobNeedsRepair
+    expr: max by (job_namespace, job_name, state) (fedward_operator_job_state{state=~"WaitingForRepair|VolumeMissing"}) == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} waits for a repair: {{ $labels.state }}'
+      description: The job cannot continue until a person acts. The message of its Running condition says what is missing.
+      runbook_url: docs/alerts.md#fedwardjobneedsrepair
+
+  - alert: FedwardAggregatorNodeUnreachable
+    expr: max by (job_namespace, job_name) (fedward_operator_job_state{state="NodeUnreachable"}) == 1
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: The node of the aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} is unreachable
+      description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe fjob names the node.
+      runbook_url: docs/alerts.md#fedwardaggregatornodeunreachable
 
   - alert: FedwardJobNotTracked
     expr: max by (job_namespace, job_name) (fedward_operator_job_tracked) == 0

@@ -33,6 +33,15 @@ groups:
       description: The trainer has processed no case for 15 minutes.
       runbook_url: docs/alerts.md#fedwardtrainerstuck
 
+  - alert: FedwardTrainerNodeUnreachable
+    expr: max by (job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1
+    for: 2m
+    labels: {severity: warning}
+    annotations:
+      summary: The node of the trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} is unreachable
+      description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe sjob names the node.
+      runbook_url: docs/alerts.md#fedwardtrainernodeunreachable
+
   - alert: FedwardGatewayRefusalsRising
     # FedwardGatewayDisconnected covers HubUnreachable. Without a valid job token, the job labels are empty.
     expr: |-

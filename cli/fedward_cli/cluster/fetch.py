@@ -32,6 +32,7 @@ from fedward_cli.runs.outcome import Ending, State, write_ended_job
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
 from fedward_operator import conditions, naming
+from fedward_operator.hub.backup import job_uid
 from fedward_operator.pods import TMP, mount, restricted_container, restricted_pod, view_pod
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server.export import END, HISTORY, MODEL, PLAN
@@ -63,7 +64,7 @@ def fetch(
     job = find_job(name, namespace, run)
     state = _final_state(job)
     folder = Folder(out)
-    if folder.plan.exists() and folder.read_plan().job.uid != job["metadata"]["uid"]:
+    if folder.plan.exists() and folder.read_plan().job.uid != job_uid(job):
         raise InputError(f"{out}: contains the run of another job; choose another --out")
     with locked(folder):
         with _reader(job, run) as pod:

@@ -151,7 +151,14 @@ class JobFile:
     def manifest(self) -> str:
         """Return what a hub needs of the file as YAML: the job and its code, without sites and folders."""
         kept = [each for each in self.documents if each["kind"] in ("FederatedJob", "ConfigMap")]
-        return yaml_text.dump_all(kept)
+        return yaml_text.dump_all([_for_a_hub(each) for each in kept])
+
+
+def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Let a job wait for a failed hospital, unless it says otherwise: a new job would need new approvals."""
+    if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
+        return document
+    return {**document, "spec": {**document["spec"], "waitForRepair": True}}
 
 
 def load_job(

@@ -1680,6 +1680,7 @@ class SiteStatus(_message.Message):
     BYTES_DOWN_FIELD_NUMBER: _builtins.int
     REFUSALS_FIELD_NUMBER: _builtins.int
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
+    AWAITED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -1696,6 +1697,8 @@ class SiteStatus(_message.Message):
     refusals: _builtins.int
     evaluated_round: _builtins.int
     """the round of the model that metrics describe"""
+    awaited: _builtins.bool
+    """its trainer has work that it can do while no other site is connected"""
     @_builtins.property
     def progress(self) -> Global___Progress: ...
     @_builtins.property
@@ -1719,10 +1722,11 @@ class SiteStatus(_message.Message):
         bytes_down: _builtins.int = ...,
         refusals: _builtins.int = ...,
         evaluated_round: _builtins.int | None = ...,
+        awaited: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015

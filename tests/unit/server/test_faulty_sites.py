@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import grpc
 import pytest
 from tests.unit.server.aggregator_bench import (
@@ -20,6 +22,7 @@ from fedward_protocol.pki import Identity
 from fedward_protocol.reasons import Reason
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
+from fedward_server import events
 from fedward_server.state import Phase
 
 MIB = 1 << 20
@@ -154,3 +157,29 @@ async def test_a_certificate_of_another_identity_is_refused(bench, call, identit
             await call(FederationStub(channel))
     assert ended.value.code() is grpc.StatusCode.PERMISSION_DENIED
     assert rpc.from_rpc_error(ended.value).reason in reasons
+
+
+async def test_a_job_can_wait_for_the_repair_of_failed_sites_and_keeps_the_update_that_it_has(bench, sites, tmp_path):
+    bench.job.waits_for_repair = True
+    trains, data = [await site.receive("train") for site in sites], update(tmp_path)
+    await deliver(sites[0], trains[0], data)
+    for name in ("north", "south"):
+        failed = partial(events.SiteFailed, site=name, reason=Reason.TRAINING_FAILED, message="")
+        await bench.job.record(lambda _, now, failed=failed: failed(at=now))
+    await pass_time(bench, sites, 200)
+    assert (bench.job.state.phase, bench.job.state.round) == (Phase.TRAINING, 1)
+    assert [bench.job.state.awaits(site.name) for site in sites] == [False, True, True]
+    async with SiteClient(bench, "north") as north:
+        await north.hello()
+        await deliver(north, await north.receive("train"), data)
+        await bench.until(lambda state: state.round == 2)
+    assert bench.job.state.attempt == 1
+
+
+async def test_a_job_starts_although_its_sites_are_never_connected_together(bench):
+    for name in ("east", "north", "south"):
+        assert bench.job.state.awaits(name)
+        async with SiteClient(bench, name) as site:
+            await site.hello()
+            await bench.until(lambda state, name=name: state.sites[name].cases is not None)
+    await bench.until(lambda state: state.round == 1)

@@ -937,6 +937,14 @@ spec:
                         default: 1
                         minimum: 0
                         maximum: 16
+                      upTo:
+                        type: integer
+                        description: Use more than count, up to this many, at sites whose policy allocates more
+                        minimum: 1
+                        maximum: 16
+                    x-kubernetes-validations:
+                    - rule: '!has(self.upTo) || self.upTo >= self.count'
+                      message: upTo is below count, which is the fewest GPUs that a trainer needs
                   cpu:
                     type: string
                     description: CPU cores
@@ -1019,14 +1027,19 @@ spec:
                 default: 3
                 minimum: 0
                 maximum: 100
+              waitForRepair:
+                type: boolean
+                description: When failed sites leave no quorum, wait for their repair instead of failing; ignored by local
+                  runs
             x-kubernetes-validations:
             - rule: has(self.model.auto) || has(self.rounds.count)
               message: rounds.count is required, unless model.auto chooses it
             - rule: '!has(self.model.script) || has(self.model.script.configMap) || (has(self.image) && self.image.contains(''@sha256:''))'
               message: 'a script without configMap is a file in the trainer image: name that image in spec.image, by digest
                 (registry/name@sha256:...), because hospitals approve the code by it'
-            - rule: '!has(self.model.script) || !has(self.resources) || !has(self.resources.gpu) || self.resources.gpu.count
-                == 0 || self.resources.gpu.count >= self.model.script.processes'
+            - rule: '!has(self.model.script) || !has(self.resources) || !has(self.resources.gpu) || (has(self.resources.gpu.upTo)
+                ? self.resources.gpu.upTo >= self.model.script.processes : self.resources.gpu.count == 0 || self.resources.gpu.count
+                >= self.model.script.processes)'
               message: resources.gpu.count is below model.script.processes; each process needs a GPU
             - rule: '!has(self.model.bundle) || !has(self.training) || !has(self.training.differentialPrivacy)'
               message: training.differentialPrivacy does not work with model.bundle; use model.network or model.script
@@ -1043,6 +1056,10 @@ spec:
                 type: string
                 description: SHA-256 of the plan; once set, spec is immutable
                 pattern: ^[0-9a-f]{64}$
+              jobUid:
+                type: string
+                description: 'Of a restored job: the uid that is in its plan'
+                maxLength: 64
               attempt:
                 type: integer
                 description: Rises each time the job resumes
@@ -1401,12 +1418,15 @@ spec:
             && (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) ==
             has(oldSelf.spec.resources) && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu)
             && (!has(self.spec.resources.gpu) || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count)
-            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))))
-            && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu) || self.spec.resources.cpu
-            == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory)
-            || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate)
-            && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate)) && (has(self.spec.image)
-            == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit)
-            == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit == oldSelf.spec.backoffLimit)))'
+            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))
+            && (has(self.spec.resources.gpu.upTo) == has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo)
+            || self.spec.resources.gpu.upTo == oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
+            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
+            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
+            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
+            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
+            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
+            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair)
+            && (!has(self.spec.waitForRepair) || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead

@@ -160,6 +160,11 @@ spec:
                         default: 1
                         minimum: 0
                         maximum: 16
+                      upTo:
+                        type: integer
+                        description: Use more than count, up to this many, at sites whose policy allocates more
+                        minimum: 1
+                        maximum: 16
                   cpu:
                     type: string
                     description: CPU cores
@@ -283,6 +288,14 @@ spec:
                 type: integer
                 description: Its place among the jobs that wait for a slot
                 minimum: 1
+              restarts:
+                type: integer
+                description: Fresh pods for a program that kept failing
+                minimum: 1
+              retry:
+                type: string
+                description: Last handled value of the annotation fedward.io/retry
+                maxLength: 256
               requeued:
                 type: object
                 description: Set from a failed start until the trainer runs
@@ -362,12 +375,14 @@ spec:
             && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
             && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
             || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
-            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
-            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
-            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
-            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
-            == oldSelf.spec.podTemplate)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
-            || self.spec.backoffLimit == oldSelf.spec.backoffLimit))
+            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
+            has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
+            oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)
+            || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory)
+            && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate)
+            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
+            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
+            == oldSelf.spec.backoffLimit))
           message: spec is immutable except suspend, attempt, aggregator
         - rule: self.spec.attempt >= oldSelf.spec.attempt
           message: attempt must not decrease

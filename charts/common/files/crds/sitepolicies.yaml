@@ -275,6 +275,21 @@ spec:
                 type: string
                 description: PriorityClass of trainers; replaces the one that a job requests
                 pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
+              queue:
+                type: string
+                description: Kueue LocalQueue that admits trainers. A change restarts running trainers
+                pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
+                minLength: 1
+              trainerLabels:
+                type: object
+                description: Labels of trainers' Jobs and pods. A change restarts running trainers
+                maxProperties: 64
+                x-kubernetes-preserve-unknown-fields: true
+              trainerAnnotations:
+                type: object
+                description: Annotations of trainers' Jobs and pods. A change restarts running trainers
+                maxProperties: 64
+                x-kubernetes-preserve-unknown-fields: true
               concurrency:
                 type: integer
                 description: Maximum number of running trainers

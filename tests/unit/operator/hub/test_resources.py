@@ -4,6 +4,7 @@ import pytest
 from tests.unit.operator.hub.factories import UID, spec
 
 from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubSettings, Owner
 from fedward_operator.hub.resources import JOB_FAILED, MODEL_FAILED
@@ -98,3 +99,12 @@ def test_a_site_job_is_in_the_sites_namespace_and_satisfies_the_schema():
     assert (checked.resources.gpu.count, checked.backoff_limit) == (2, 1)
     assert checked.pod_template.node_selector == {"disk": "fast"}
     assert (checked.plan, checked.plan_digest, checked.image) == ("{}", "d" * 64, None)
+
+
+@pytest.mark.parametrize(
+    ("offered", "version", "gpus"), [(0, "0.3.0", 1), (2, "0.3.0", 2), (8, "0.3.0", 4), (2, "0.2.0", 4)]
+)
+def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, version, gpus):
+    model = {"script": {"configMap": "code", "processes": 4}}
+    wanted = spec(model=model, resources={"gpu": {"upTo": 4}})
+    assert resources.gpus_at(wanted, FederatedSiteStatus(gpus=offered, version=version)) == gpus

@@ -118,6 +118,21 @@ async def test_a_watch_that_always_ends_at_once_is_retried_slowly(ending):
         assert len(source.calls) < 2 * (600 / 7.5 + 20)
 
 
+@simulated_time
+async def test_a_quiet_watch_is_no_failure(caplog):
+    source = Collection()
+
+    async def watch(kind, namespace, selector, version):
+        await asyncio.sleep(90)
+        return
+        yield
+
+    source.watch = watch
+    async with observed_informer(source):
+        await asyncio.sleep(600)
+    assert "cannot watch" not in caplog.text
+
+
 FAULTS = st.sampled_from([None, None, ApiError(410, "Expired", ""), ApiError(503, "", ""), UnavailableError("")])
 STEPS = st.lists(
     st.tuples(

@@ -11,6 +11,7 @@ from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy
 
 from fedward_operator import naming
 from fedward_operator.api.policy import Volume
+from fedward_operator.api.turn import Turn
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube.kinds import SITE_JOB
 from fedward_operator.pods import JobView, view_pod
@@ -197,6 +198,30 @@ async def test_a_deleted_trainer_uses_its_slot_until_it_has_stopped_or_is_overdu
     caches.site_jobs.put(resource("next", site_job()))
     await reconciler(api, caches).reconcile("next")
     assert api.kinds().count("Job") == starts
+
+
+@pytest.mark.parametrize(
+    ("disconnected", "has_claim", "is_replaced"), [(True, False, True), (False, False, False), (True, True, False)]
+)
+async def test_a_trainer_on_a_dead_node_is_replaced_only_if_it_shares_nothing(
+    caches, disconnected, has_claim, is_replaced
+):
+    api, turn = Api(), Turn(demand="needed", order="1", disconnected=disconnected)
+    caches.policies.put(resource("policy", policy()))
+    site = reconciler(api, caches)
+    if has_claim:
+        caches.claims.put(stored({"metadata": {"namespace": "fedward", "name": naming.state("brain")}}))
+    caches.trainers.put(trainer(1, "uid-brain"))
+    owners = [{"uid": "uid-brain-1", "controller": True}]
+    caches.pods.put(trainer_pod("Running", {"deletionTimestamp": "2026-03-04T11:00:00Z", "ownerReferences": owners}))
+    for _ in range(2):
+        caches.site_jobs.put(resource("brain", site_job(), annotations=turn.annotations))
+        await site.reconcile("brain")
+        caches.trainers.drop(("fedward", "brain-1"))
+    status = api.status()[1]
+    assert (status["state"], api.kinds().count("Job")) == ("NodeUnreachable", is_replaced)
+    assert "kubectl taint node gpu-7 node.kubernetes.io/out-of-service=nodeshutdown:NoExecute" in status["message"]
+    assert "gpu-7" not in str(status_for_hub(status, 1))
 
 
 async def test_a_job_token_is_renewed_in_time(caches):

@@ -1,0 +1,50 @@
+"""What a FederatedJob keeps through a backup."""
+
+import pytest
+from tests.unit.operator.hub.factories import KEY, UID, SimulatedJob, aggregator, pod, progress, site_jobs
+
+from fedward_operator import naming
+from fedward_operator.hub.backup import job_uid, read_record, record_of, restored_status
+
+SPEC = {"rounds": {"count": 5}, "suspend": False}
+
+
+def restored(status, name=KEY[1], spec=SPEC):
+    original = {"metadata": {"namespace": KEY[0], "name": KEY[1], "uid": UID}, "spec": SPEC, "status": status}
+    annotations = {naming.RECORD: record_of(original, UID)}
+    return {"metadata": {"namespace": KEY[0], "name": name, "uid": "new", "annotations": annotations}, "spec": spec}
+
+
+@pytest.mark.parametrize(
+    ("changes", "uid"),
+    [
+        ({}, UID),
+        ({"spec": SPEC | {"suspend": True}}, UID),
+        ({"spec": {"rounds": {"count": 6}}}, "new"),
+        ({"name": "copy"}, "new"),
+    ],
+)
+def test_a_restored_job_is_the_same_job_and_an_edited_copy_is_another(changes, uid):
+    assert job_uid(restored(SimulatedJob().started().status, **changes)) == uid
+
+
+def trained():
+    reported = progress(metrics={"dice": 0.7, "hd95": 3.0})
+    reported.latest.round, reported.latest.digest = 1, bytes(32)
+    return SimulatedJob().started().after(60, aggregator=aggregator(), site_jobs=site_jobs(), progress=reported)
+
+
+def test_a_finished_job_keeps_its_outcome_score_and_model():
+    job = trained().after(60, aggregator=aggregator(complete=True))
+    before = job.status
+    job.status = restored_status(read_record(restored(before)))
+    job.after(3600)
+    for name in ("state", "score", "model", "completionTime", "progress", "attempt"):
+        assert job.status[name] == before[name]
+
+
+def test_a_job_on_an_empty_volume_says_so():
+    job = trained()
+    job.status = restored_status(read_record(restored(job.status)))
+    job.after(60, aggregator=aggregator(2), pods=[pod(attempt=2)], progress=progress("Waiting", 0, attempt=2))
+    assert job.condition("Running") == ("False", "VolumeMissing")
