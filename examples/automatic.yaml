@@ -15,6 +15,7 @@ spec:
     auto: {}                          # or {effort: full, memory: 16Gi}
   data:
     dataset: brats
+  waitForRepair: true      # a failed hospital pauses the job instead of ending it
   sites:
     names: [north, south]
   # resources: {gpu: {count: 1}}      # with GPUs the effort is full, without them quick

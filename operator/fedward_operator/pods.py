@@ -374,7 +374,7 @@ def restricted_pod(
 
 
 def failure_policy(final: Mapping[str, int], *others: int) -> dict[str, Any]:
-    """Return a podFailurePolicy: these exit codes, by container, and `others` fail the Job; disruptions do not count."""
+    """Return a podFailurePolicy: exit codes by container, and `others`, fail the Job; disruptions do not count."""
     return {
         "rules": [
             *(

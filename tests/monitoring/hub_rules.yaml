@@ -71,6 +71,12 @@ tests:
   - {series: 'fedward_operator_job_state{job_name="h",state="Training"}', values: 1x60}
   - {series: 'fedward_aggregator_round{job_name="h"}', values: 3x9 stale}
   - {series: 'fedward_operator_job_state{job_name="i",state="WaitingForSites"}', values: 1x60}
+  # Job j waits for a repair, and k for its node. The round of job l is late because it waits for its turn.
+  - {series: 'fedward_operator_job_state{job_name="j",state="WaitingForRepair"}', values: _x10 1x50}
+  - {series: 'fedward_operator_job_state{job_name="k",state="NodeUnreachable"}', values: _x10 1x50}
+  - {series: 'fedward_operator_job_state{job_name="l",state="WaitingForTurn"}', values: 1x60}
+  - {series: 'fedward_aggregator_state{job_name="l",state="Training"}', values: 1x60}
+  - {series: 'fedward_aggregator_round_deadline_timestamp_seconds{job_name="l"}', values: 1x60}
   promql_expr_test:
   - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
   - expr: count by (alertname, job_name) (ALERTS{alertstate="firing"})
@@ -81,6 +87,8 @@ tests:
     - {value: 1, labels: '{alertname="FedwardJobFailed",job_name="e"}'}
     - {value: 1, labels: '{alertname="FedwardJobNotTracked",job_name="f"}'}
     - {value: 1, labels: '{alertname="FedwardAggregatorMissing",job_name="h"}'}
+    - {value: 1, labels: '{alertname="FedwardJobNeedsRepair",job_name="j"}'}
+    - {value: 1, labels: '{alertname="FedwardAggregatorNodeUnreachable",job_name="k"}'}
 
 - name: refused requests, counted over six hours
   interval: 1m

@@ -353,7 +353,7 @@ class FederatedJobSpec(deprecated.JobFields):
     wait_for_repair: bool | None = Field(
         None,
         exclude_if=is_unset,
-        description="When failed sites leave no quorum, wait for their repair instead of failing; ignored by local runs",
+        description="If failed sites leave no quorum, wait for their repair instead of failing; not in local runs",
     )
 
     @model_validator(mode="after")

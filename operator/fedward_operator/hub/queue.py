@@ -130,7 +130,7 @@ def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str]
     failed = [site for site in training if _has_failed(seen, site)]
     if len(training) - len(failed) < quorum:
         return Problem("WaitingForRepair", f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}")
-    answered = {site: part for site, part in seen.site_jobs.items() if site in training and part.answered}
+    answered = {site: part for site, part in seen.site_jobs.items() if site in training and part.state != "Pending"}
     against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in admitting]
     if len(admitting) < quorum and against:
         count = f"{len(admitting)} of {len(training)} sites have admitted the job and the quorum is {quorum}"

@@ -170,7 +170,7 @@ async def test_a_job_can_wait_for_the_repair_of_failed_sites_and_keeps_the_updat
     assert (bench.job.state.phase, bench.job.state.round) == (Phase.TRAINING, 1)
     assert [bench.job.state.awaits(site.name) for site in sites] == [False, True, True]
     async with SiteClient(bench, "north") as north:
-        await north.hello()
+        await north.attend()
         await deliver(north, await north.receive("train"), data)
         await bench.until(lambda state: state.round == 2)
     assert bench.job.state.attempt == 1
@@ -180,6 +180,6 @@ async def test_a_job_starts_although_its_sites_are_never_connected_together(benc
     for name in ("east", "north", "south"):
         assert bench.job.state.awaits(name)
         async with SiteClient(bench, name) as site:
-            await site.hello()
+            await site.attend()
             await bench.until(lambda state, name=name: state.sites[name].cases is not None)
     await bench.until(lambda state: state.round == 1)

@@ -1029,8 +1029,7 @@ spec:
                 maximum: 100
               waitForRepair:
                 type: boolean
-                description: When failed sites leave no quorum, wait for their repair instead of failing; ignored by local
-                  runs
+                description: If failed sites leave no quorum, wait for their repair instead of failing; not in local runs
             x-kubernetes-validations:
             - rule: has(self.model.auto) || has(self.rounds.count)
               message: rounds.count is required, unless model.auto chooses it

@@ -36,6 +36,10 @@ class Api:
         self.writes.append((kind, manifest))
         return stored(manifest)
 
+    async def patch(self, _kind, namespace, name, changes):
+        """Answer with an outdated version, because tests put objects into the caches themselves."""
+        return {"metadata": {"namespace": namespace, "name": name, "resourceVersion": "0", **changes["metadata"]}}
+
     async def apply_status(self, _kind, _about, status):
         self.status = status
 

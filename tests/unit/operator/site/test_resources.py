@@ -172,7 +172,7 @@ def test_state_cache_and_gpus_of_a_trainer_follow_job_and_policy(job, rules, vol
     assert volume in next(each for each in pod["volumes"] if each["name"] == "state")
     assert {
         each["name"]: each["value"] for each in pod["containers"][0]["env"] if "FEDWARD" in each["name"]
-    } == variables
+    } == variables | {"FEDWARD_FRESH_PODS": "3"}
 
 
 def test_local_tensors_need_a_state_volume():
