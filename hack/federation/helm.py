@@ -16,7 +16,7 @@ from hack.kube.build import cache
 
 ROOT = Path(__file__).resolve().parents[2]
 CHARTS = {"hub": ROOT / "charts/fedward-hub", "site": ROOT / "charts/fedward-site"}
-VALUES = Path(__file__).parent / "values"
+VALUES = ROOT / "tests/charts/values"
 MISSING = "no helm: run `make kube`, or put helm on the PATH"
 
 RELEASE = NAMESPACE = "fedward"
