@@ -46,7 +46,7 @@ __all__ = [
     "watch",
 ]
 
-_GROUPS = ("run", "results", "phantom", "data", "predict", "models", "admin", "backup", "audit")
+_GROUPS = ("run", "results", "phantom", "data", "predict", "models", "admin", "dump", "audit")
 """The modules of `fedward_cli.commands`, in the order of the help."""
 
 app = typer.Typer(

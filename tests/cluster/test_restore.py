@@ -1,4 +1,4 @@
-"""A hub is restored from `fedward backup`: its objects have new uids and no status."""
+"""A hub is restored from `fedward dump`: its objects have new uids and no status."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     for name, word in (("done", "Completed"), ("brain", "startTime"), ("lost", "startTime")):
         wait_until("a record", lambda n=name, w=word: w in str(federation.get(n)["metadata"].get("annotations")))
 
-    done = fedward(hub, "backup", "-n", federation.system)
+    done = fedward(hub, "dump", "-n", federation.system)
     assert done.returncode == 0, done.stderr
     backup = json.loads(done.stdout)
     # The control plane is shared with other tests. One volume is missing from the backup.

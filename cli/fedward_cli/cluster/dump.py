@@ -1,4 +1,4 @@
-"""`fedward backup`: the objects from which a hub is restored into an empty cluster."""
+"""`fedward dump`: the objects from which a hub is restored into an empty cluster."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _OF_THE_CLUSTER = (
 """Annotations that are wrong in another cluster."""
 
 
-def back_up(namespace: str, *, volumes: bool = True, run: Kubectl = kubectl) -> Object:
+def dump_hub(namespace: str, *, volumes: bool = True, run: Kubectl = kubectl) -> Object:
     """Return a List of the hub's objects, in the order in which they can be created.
 
     Args:

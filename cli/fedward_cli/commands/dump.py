@@ -1,4 +1,4 @@
-"""The command `backup`, for the administrator of a hub."""
+"""The command `dump`, for the administrator of a hub."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from fedward_cli.commands.admin import HubNamespace
 
 def register(app: typer.Typer) -> None:
     """Add the command to the program."""
-    app.command()(backup)
+    app.command()(dump)
 
 
-def backup(
+def dump(
     namespace: HubNamespace = "fedward",
     volumes: Annotated[
         bool, typer.Option(help="Include claims and PersistentVolumes; leave them out to restore from snapshots.")
@@ -25,6 +25,6 @@ def backup(
 
     Journals and models are not included: they are on the jobs' volumes.
     """
-    from fedward_cli.cluster.backup import back_up
+    from fedward_cli.cluster.dump import dump_hub
 
-    typer.echo(json.dumps(back_up(namespace, volumes=volumes), indent=1))
+    typer.echo(json.dumps(dump_hub(namespace, volumes=volumes), indent=1))
