@@ -76,7 +76,7 @@ def _type(field: dict[str, Any]) -> str:
 
 def _commands() -> Iterator[str]:
     yield "# Commands"
-    yield "[The `fedward` command](../cli.md) explains installation and exit codes."
+    yield "See also [installation](../installation.md) and [exit codes](../cli.md#exit-codes)."
     yield from _command("fedward", typer.main.get_command(app))
 
 
@@ -105,6 +105,7 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
 def _python() -> Iterator[str]:
     yield "# Python API"
     yield "[Training programs](../training-programs.md) import `fedward`. `fedward_cli.api` starts and reads runs."
+    yield "From 0.3.0 on, only what this page lists is offered to programs. Every other module is internal."
     for name in MODULES:
         module = importlib.import_module(name)
         yield f"## {name}"

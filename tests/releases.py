@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-VERSIONS = {"0.1.0 (first)": "91788e6", "0.1.0": "6f818f8", "0.2.0": "e22cf7d8"}
+VERSIONS = {"early 0.1.0": "91788e6", "0.1.0": "6f818f8", "0.2.0": "e22cf7d8"}
 """The commit of each release."""
 RELEASES = tuple(VERSIONS.values())
 FEDWARD = (sys.executable, "-c", "from fedward_cli.main import main; main()")
