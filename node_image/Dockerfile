@@ -49,7 +49,7 @@ COPY --from=wheel /wheels /wheels
 RUN pip install --no-cache-dir --no-deps /wheels/*.whl
 ENV FEDWARD_PRETRAINED=/pretrained
 ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
-ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64 PATH=$PATH:/usr/local/nvidia/bin
 ENV TORCHDYNAMO_DISABLE=1 nnUNet_compile=false
 USER 65532:65532
 ENTRYPOINT ["tini", "--", "python3.11", "-m", "fedward_node.trainer"]
@@ -65,7 +65,7 @@ ENV FEDWARD_PRETRAINED=/pretrained
 # Which of the driver's libraries NVIDIA's container runtime adds.
 ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
 # GKE mounts the driver here without registering it.
-ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64
+ENV LD_LIBRARY_PATH=/usr/local/nvidia/lib64 PATH=$PATH:/usr/local/nvidia/bin
 # Without Triton, torch.compile has to leave a model as it is.
 ENV TORCHDYNAMO_DISABLE=1 nnUNet_compile=false
 USER 65532:65532

@@ -18,14 +18,17 @@ _OVERHEADS = {
     "AttentionUnet": 1.5,
     "BasicUNet": 1.0,
     "HighResNet": 10.0,
-    "SegResNet": 1.5,
+    "SegResNet": 2.5,
     "SegResNetDS": 1.5,
     "SwinUNETR": 4.0,
     "UNet": 1.0,
     "UNETR": 4.0,
     "VNet": 3.0,
 }
-"""Rough cost of MONAI's other networks against a DynUNet with the same filters."""
+"""Rough cost of MONAI's other networks against a DynUNet with the same filters.
+
+CUDA's autocast runs the group normalisation and the upsampling of a SegResNet in single precision.
+"""
 
 
 def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: bool = True) -> Topology:

@@ -26,15 +26,17 @@ from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
 from fedward_imaging.segmentation.specification import is_softmax, output_names, volume_patch
-from fedward_imaging.training.device import half_precision
+from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 MOST_LOGITS = 3 * 2**28
-"""Held at once: 3 GiB. Windows that reach into several tiles are computed for each."""
+"""Held at once: 3 GiB, or more on a large GPU. Windows that reach into several tiles are computed for each."""
 _STITCHED_ON_GPU = 2**28
-"""Logits; larger tiles are put together in main memory."""
+"""Logits. Larger tiles are put together in main memory, unless the GPU has room for them."""
+_SHARE_OF_FREE_MEMORY = 0.25
+"""Of a GPU, for the logits of a tile. The network needs the rest."""
 _BLOCK_VOXELS = 64**3
 """Resampled and decided at once."""
 _BATCH_VOXELS = 2**19
@@ -122,8 +124,15 @@ def segment_without_postprocessing(
     def source(box: Box) -> Box:
         return source_box(box, origin.to_prepared, image.shape[1:])
 
-    for tile in halved_until(origin.box, lambda box: outputs * math.prod(shape_of(source(box))) <= most_logits):
-        logits = _stitch(network, image, source(tile), plan)
+    device = next(network.parameters()).device
+    room = int(_SHARE_OF_FREE_MEMORY * free_gpu_memory(device)) // torch.float32.itemsize
+
+    def count(box: Box) -> int:
+        return outputs * math.prod(shape_of(source(box)))
+
+    for tile in halved_until(origin.box, lambda box: count(box) <= max(most_logits, room)):
+        fits_device = count(tile) <= max(_STITCHED_ON_GPU, room)
+        logits = _stitch(network, image, source(tile), plan, device if fits_device else torch.device("cpu"))
         for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= _BLOCK_VOXELS):
             _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
         del logits  # before the next tile's are allocated
@@ -149,11 +158,10 @@ def _windows(shape: Sequence[int], patch: Sequence[int]) -> Iterable[Box]:
     return itertools.product(*sides)
 
 
-def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan) -> torch.Tensor:
+def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan, device: torch.device) -> torch.Tensor:
     """Return the logits (outputs, X, Y, Z) of a tile: the weighted mean of all windows that reach into it."""
     patch = volume_patch(plan)
     shape = (len(output_names(plan)), *shape_of(tile))
-    device = next(network.parameters()).device if math.prod(shape) <= _STITCHED_ON_GPU else torch.device("cpu")
     weight = compute_importance_map(patch, mode="gaussian", device=device)
     logits = torch.zeros(shape, device=device)
     total = torch.zeros(shape[1:], device=device)
@@ -174,7 +182,7 @@ def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan
 def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:
     device = next(network.parameters()).device
     half = half_precision(device) if plan.training.amp else None
-    with torch.autocast(device.type, half, enabled=half is not None):
+    with mixed_precision(device, half):
         return forward(network, images.to(device), plan)
 
 

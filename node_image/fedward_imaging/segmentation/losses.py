@@ -1,48 +1,84 @@
-"""The loss of the built-in task: Dice over the batch, plus a voxelwise term."""
+"""The loss of the built-in task: Dice over the batch, plus a voxelwise term.
+
+It equals MONAI's losses. Those keep about 25 bytes for each logit until the backward pass, which with a hundred
+regions is more than the network takes. Here the loss is made of sums over blocks of voxels, and a block's
+intermediate values are computed again for its gradient.
+"""
 
 from __future__ import annotations
 
+from functools import partial
+from typing import NamedTuple
+
 import torch
-from monai.losses import DiceFocalLoss, DiceLoss
+from torch.nn.functional import binary_cross_entropy_with_logits
+from torch.utils.checkpoint import checkpoint
 
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN
 from fedward_protocol.plan import Training
 
 _FOCAL_EXPONENT = 2
+_SMOOTHING = 1e-5
+_BLOCK_LOGITS = 2**23
 
 
-def compute_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training) -> torch.Tensor:
+class _Sums(NamedTuple):
+    """Sums over voxels: for each region, of truth times prediction and of truth plus prediction; and of the errors."""
+
+    overlap: torch.Tensor
+    size: torch.Tensor
+    error: torch.Tensor
+
+
+def compute_loss(
+    logits: torch.Tensor, regions: torch.Tensor, training: Training, block_logits: int = _BLOCK_LOGITS
+) -> torch.Tensor:
     """Return the loss. Where a region is `UNKNOWN` its logit is replaced by a certain no, and gets no gradient.
 
     Args:
         logits: (batch, outputs, X, Y, Z).
         regions: (batch, regions, X, Y, Z): 0, `INSIDE` or `UNKNOWN`.
         training: with the loss and the activation.
+        block_logits: about how many logits are held in single precision at once.
     """
+    add_up = partial(
+        _exclusive if training.activation == "softmax" else _overlapping, is_focal=training.loss == "DiceFocal"
+    )
+    width = logits.shape[2]
+    planes = max(1, block_logits * width // logits.numel())
+    if planes >= width:
+        sums = add_up(logits, regions)
+    else:
+        blocks = zip(logits.split(planes, dim=2), regions.split(planes, dim=2), strict=True)
+        parts = [checkpoint(add_up, *block, use_reentrant=False, preserve_rng_state=False) for block in blocks]
+        sums = _Sums(*(torch.stack(each).sum(dim=0) for each in zip(*parts, strict=True)))
+    dice = (2 * sums.overlap + _SMOOTHING) / (sums.size + _SMOOTHING)
+    voxels = logits.numel() // logits.shape[1]
+    return (1 - dice).mean() + sums.error / voxels
+
+
+def _exclusive(logits: torch.Tensor, regions: torch.Tensor, *, is_focal: bool) -> _Sums:
     logits = logits.float()  # the loss sums over a whole crop, which float16 cannot hold
-    is_unknown = regions == UNKNOWN
     truth = (regions == INSIDE).float()
-    is_focal = training.loss == "DiceFocal"
-    if training.activation == "softmax":
-        known = torch.cat([logits[:, :1], logits[:, 1:].masked_fill(is_unknown, -1e4)], dim=1)
-        return _exclusive(known, truth, is_focal=is_focal)
-    return _overlapping(logits.masked_fill(is_unknown, -30), truth, is_focal=is_focal)
-
-
-def _exclusive(logits: torch.Tensor, truth: torch.Tensor, *, is_focal: bool) -> torch.Tensor:
-    logarithms = logits.log_softmax(dim=1)
+    known = torch.cat([logits[:, :1], logits[:, 1:].masked_fill(regions == UNKNOWN, -1e4)], dim=1)
+    logarithms = known.log_softmax(dim=1)
     background = 1 - truth.sum(dim=1)
     entropy = -(logarithms[:, 0] * background + (logarithms[:, 1:] * truth).sum(dim=1))
     if is_focal:
         entropy = entropy * (1 - (-entropy).exp()) ** _FOCAL_EXPONENT
-    overlap: torch.Tensor = DiceLoss(batch=True)(logarithms[:, 1:].exp(), truth)
-    return overlap + entropy.mean()
+    found = logarithms[:, 1:].exp()
+    return _Sums(_by_region(found * truth), _by_region(found + truth), entropy.sum())
 
 
-def _overlapping(logits: torch.Tensor, truth: torch.Tensor, *, is_focal: bool) -> torch.Tensor:
+def _overlapping(logits: torch.Tensor, regions: torch.Tensor, *, is_focal: bool) -> _Sums:
+    logits = logits.float().masked_fill(regions == UNKNOWN, -30)
+    truth = (regions == INSIDE).float()
+    found = logits.sigmoid()
+    entropy = binary_cross_entropy_with_logits(logits, truth, reduction="none")
     if is_focal:
-        focal: torch.Tensor = DiceFocalLoss(sigmoid=True, squared_pred=True, batch=True)(logits, truth)
-        return focal
-    overlap: torch.Tensor = DiceLoss(sigmoid=True, squared_pred=True, batch=True)(logits, truth)
-    # The cross-entropy of MONAI's DiceCELoss lets regions compete for a voxel.
-    return overlap + torch.nn.functional.binary_cross_entropy_with_logits(logits, truth)
+        entropy = entropy * (truth - found).abs() ** _FOCAL_EXPONENT
+    return _Sums(_by_region(found * truth), _by_region(found.square() + truth), entropy.mean(dim=1).sum())
+
+
+def _by_region(values: torch.Tensor) -> torch.Tensor:
+    return values.sum(dim=(0, *range(2, values.ndim)))

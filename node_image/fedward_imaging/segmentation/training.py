@@ -22,7 +22,7 @@ from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.specification import has_resnet, volume_patch
 from fedward_imaging.segmentation.transforms import Crop, Crops, mirrored_axes
 from fedward_imaging.training.checkpoint import Checkpoint
-from fedward_imaging.training.device import cpu_has_bfloat16, half_precision
+from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
 from fedward_imaging.training.layers import start_training, trained_parameters
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
@@ -31,6 +31,10 @@ SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
 _PREFETCHED_BYTES = 2**30
 """Of crops that a DataLoader's workers hold in /dev/shm, which has 2 GiB in a trainer's pod by default."""
+_MOST_WORKERS = 32
+"""A pod without a CPU limit sees all cores of its node."""
+_MOST_OVERFLOWS = 10
+"""Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
 
 
 class PrivateGradients(Protocol):
@@ -146,7 +150,7 @@ def _load(
     dataset = Crops(cases, volume_patch(plan), mirrored_axes(plan), training.augmentation, training.foreground_fraction)
     crop_bytes = 4 * (len(plan.data.modalities) + 1) * math.prod(training.patch)
     room = _PREFETCHED_BYTES // crop_bytes
-    workers = min(4, torch.get_num_threads(), room) if device.type == "cuda" else 0
+    workers = min(max(1, torch.get_num_threads() - 1), _MOST_WORKERS, room) if device.type == "cuda" else 0
     ahead = min(room // workers, max(2, training.batch_size)) if workers else None
     indices = [index for batch in batches for index in batch]
     loader = DataLoader(dataset, workers, sampler=indices, collate_fn=list, prefetch_factor=ahead)
@@ -175,6 +179,7 @@ class _Stepper:
         self._plan = plan
         self._task = task
         self._private = private
+        self._overflows = 0
         self.device = next(network.parameters()).device
         self._half = half_precision(self.device) if plan.training.amp else None
         if _uses_cpu_amp(network, plan.training):
@@ -196,7 +201,7 @@ class _Stepper:
             self._stateful[name].load_state_dict(state[name])
 
     def step(self, number: int, crops: Iterable[Crop]) -> float:
-        """Take the round's step of this number, from 1; return its loss, or NaN with differential privacy."""
+        """Take the round's step of this number, from 1; return its loss, 0 if it was skipped, or NaN with DP-SGD."""
         warmup = self._plan.training.warmup_steps or 1
         for group in self._optimizer.param_groups:
             group["lr"] = self._task.learning_rate * min(1.0, number / warmup)
@@ -210,16 +215,18 @@ class _Stepper:
             self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
         self._scaler.step(self._optimizer)
         self._scaler.update()
-        return value
+        return 0.0 if self._overflows else value
 
     def _loss(self, crops: Sequence[Crop]) -> torch.Tensor:
         images = torch.stack([crop.image for crop in crops])
         regions = torch.stack([crop.regions() for crop in crops])
-        with torch.autocast(self.device.type, self._half, enabled=self._half is not None):
+        with mixed_precision(self.device, self._half):
             logits = forward(self._network, images, self._plan)
         loss: torch.Tensor = compute_loss(logits, regions, self._plan.training)
         loss = loss + self._task.proximal_term(self._network)
-        if not math.isfinite(value := float(loss.detach())):
+        value = float(loss.detach())
+        self._overflows = 0 if math.isfinite(value) else self._overflows + 1
+        if self._overflows > (_MOST_OVERFLOWS if self._scaler.is_enabled() else 0):
             detail = f"the loss became {value}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         return loss
@@ -230,8 +237,8 @@ def _optimizer(network: torch.nn.Module, training: Training, learning_rate: floa
     options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
     if training.optimizer.name == "SGD":
         options |= {"momentum": 0.9, "nesterov": True}
-    if isinstance(network, ResNetUNet):
-        options["fused"] = True  # with so many parameters for so little arithmetic, a step takes a tenth of the time
+    if isinstance(network, ResNetUNet) and next(network.parameters()).device.type == "cpu":
+        options["fused"] = True  # it has so many parameters for its arithmetic that the default would slow each step
     kind = getattr(torch.optim, training.optimizer.name)
     optimizer: torch.optim.Optimizer = kind(trained_parameters(network), **options)
     return optimizer

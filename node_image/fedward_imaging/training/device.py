@@ -6,6 +6,7 @@ import logging
 import os
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 import torch
@@ -65,6 +66,19 @@ def half_precision(device: torch.device) -> torch.dtype | None:
     if device.type != "cuda":
         return None
     return torch.bfloat16 if torch.cuda.is_bf16_supported(including_emulation=False) else torch.float16
+
+
+def mixed_precision(device: torch.device, half: torch.dtype | None) -> AbstractContextManager[object]:
+    """Return a context that computes in `half` where that is safe, or changes nothing without it."""
+    return nullcontext() if half is None else torch.autocast(device.type, half)
+
+
+def free_gpu_memory(device: torch.device) -> int:
+    """Return the bytes that this process can still use on a GPU, with those that torch has cached; 0 on a CPU."""
+    if device.type != "cuda":
+        return 0
+    free, _ = torch.cuda.mem_get_info(device)
+    return free + torch.cuda.memory_reserved(device) - torch.cuda.memory_allocated(device)
 
 
 def cpu_has_bfloat16() -> bool:

@@ -33,6 +33,35 @@ def test_the_softmax_loss_is_monais():
     assert compute_loss(logits, regions, Training(activation="softmax", loss="DiceCE")) == pytest.approx(wanted.item())
 
 
+@pytest.mark.parametrize("block_logits", [10**6, 200])
+@pytest.mark.parametrize(
+    ("activation", "loss"), [("softmax", "DiceCE"), ("sigmoid", "DiceCE"), ("sigmoid", "DiceFocal")]
+)
+def test_loss_and_gradient_are_monais_in_blocks_of_any_size(activation, loss, block_logits):
+    import torch
+    from monai import losses
+
+    from fedward_imaging.segmentation.losses import compute_loss
+
+    torch.manual_seed(0)
+    logits = (3 * torch.randn(2, 3, 7, 4, 4)).requires_grad_()
+    labels = torch.randint(3, (2, 1, 7, 4, 4))
+    truth = torch.cat([labels == 0, labels == 1, labels == 2], dim=1).float()
+    options = {"sigmoid": True, "squared_pred": True, "batch": True}
+    if activation == "softmax":
+        wanted = losses.DiceCELoss(include_background=False, softmax=True, batch=True)(logits, truth)
+        truth = truth[:, 1:]
+    elif loss == "DiceFocal":
+        wanted = losses.DiceFocalLoss(**options)(logits, truth)
+    else:
+        wanted = losses.DiceLoss(**options)(logits, truth) + torch.nn.BCEWithLogitsLoss()(logits, truth)
+
+    found = compute_loss(logits, truth.byte(), Training(activation=activation, loss=loss), block_logits)
+
+    torch.testing.assert_close(found, wanted)
+    torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(wanted, logits))
+
+
 @pytest.mark.parametrize("activation", ["softmax", "sigmoid"])
 @pytest.mark.parametrize("loss", ["DiceCE", "DiceFocal"])
 def test_an_undrawn_label_gets_no_gradient(activation, loss, tmp_path):

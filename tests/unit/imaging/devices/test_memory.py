@@ -1,0 +1,83 @@
+"""The tensors of a training step fit the memory that an automatic plan was made for."""
+
+import weakref
+
+import pytest
+from tests.unit.protocol.configuration.factories import plan_for, site
+
+pytestmark = pytest.mark.torch
+
+GIB = 2**30
+
+
+def traced_peak(plan):
+    """Return the most bytes that a step holds, from tensors without values.
+
+    The network runs in half precision, but CUDA's autocast computes some layers in single precision.
+    """
+    import torch
+    from monai.networks.blocks import UpSample
+    from torch.utils._python_dispatch import TorchDispatchMode
+    from torch.utils._pytree import tree_leaves
+
+    from fedward_imaging.segmentation.losses import compute_loss
+    from fedward_imaging.segmentation.networks import build_network, forward
+    from fedward_imaging.segmentation.specification import volume_patch
+
+    seen = weakref.WeakSet()
+
+    class Tracer(TorchDispatchMode):
+        held = peak = 0
+
+        def __torch_dispatch__(self, operation, _types, arguments=(), options=None):
+            result = operation(*arguments, **(options or {}))
+            for storage in (each.untyped_storage() for each in tree_leaves(result) if torch.is_tensor(each)):
+                if storage not in seen:
+                    seen.add(storage)
+                    self.count(storage.nbytes())
+                    weakref.finalize(storage, self.count, -storage.nbytes())
+            return result
+
+        def count(self, nbytes):
+            self.held += nbytes
+            self.peak = max(self.peak, self.held)
+
+    with torch.device("meta"):
+        network = build_network(plan).bfloat16()
+    for layer in network.modules():
+        is_single = isinstance(layer, torch.nn.GroupNorm) or (isinstance(layer, UpSample) and not [*layer.parameters()])
+        if is_single or isinstance(layer, torch.nn.modules.conv._ConvNd):
+            dtype = torch.float32 if is_single else torch.bfloat16
+            layer.to(dtype).register_forward_pre_hook(lambda _, inputs, dtype=dtype: inputs[0].to(dtype))
+    size = plan.training.batch_size
+    with Tracer() as tracer:
+        images = torch.empty(size, len(plan.data.modalities), *volume_patch(plan), device="meta")
+        regions = torch.empty(size, len(plan.data.regions), *volume_patch(plan), dtype=torch.uint8, device="meta")
+        compute_loss(forward(network, images, plan), regions, plan.training).backward()
+    # Weights, gradients and Adam's two moments are in single precision.
+    return tracer.peak + 16 * sum(each.numel() for each in network.parameters())
+
+
+def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
+    return site(shape, spacing, 500, [f"organ{number}" for number in range(count)], ["ct"], **changes)
+
+
+@pytest.mark.parametrize(
+    ("data", "network", "memory_gib"),
+    [
+        (organs(2), "DynUNet", 8),
+        (organs(35), "DynUNet", 8),
+        (organs(117), "DynUNet", 8),
+        (organs(117, overlapping=True), "DynUNet", 16),
+        (organs(3), "SegResNet", 8),
+        (organs(117), "SegResNet", 8),
+        (organs(13), "BasicUNet", 8),
+        (organs(13, (2000, 1500), (1, 1)), "DynUNet", 8),
+        (organs(13, (2000, 1500), (1, 1)), "ResNetUNet", 2),
+    ],
+)
+def test_a_step_leaves_room_for_the_driver(data, network, memory_gib):
+    plan = plan_for(data, memory_gib=memory_gib, model={"network": {"name": network}})
+    share = traced_peak(plan) / (memory_gib * GIB)
+    print(f"{share:.2f}")  # noqa: T201
+    assert 0.25 < share <= 0.85
