@@ -67,6 +67,9 @@ def explain(error: Exception) -> RefusedError:
         return error
     if is_full(error):
         return RefusedError(Reason.STORAGE_FULL, "the training program cannot write; the site's log has the details")
+    if type(error).__name__ == "OutOfMemoryError":  # of torch, which a program need not import
+        detail = "lower model.auto.memory to the size of the smallest card, or reduce the batch size or the patch"
+        return RefusedError(Reason.GPU_OUT_OF_MEMORY, detail)
     if isinstance(error, ModuleNotFoundError):
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)

@@ -58,6 +58,7 @@ class Reason(StrEnum):
     NETWORK_INVALID = "NetworkInvalid"
     BUNDLE_INVALID = "BundleInvalid"
     GPU_UNUSABLE = "GpuUnusable"
+    GPU_OUT_OF_MEMORY = "GpuOutOfMemory"
     LOCAL_LAYERS_LOST = "LocalLayersLost"
     TRAINING_FAILED = "TrainingFailed"
     # outcomes of a job
@@ -124,6 +125,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.NETWORK_INVALID: "the network cannot be built",
     Reason.BUNDLE_INVALID: "the MONAI bundle cannot be run",
     Reason.GPU_UNUSABLE: "the trainer cannot compute on the GPU that it was allocated",
+    Reason.GPU_OUT_OF_MEMORY: "the job needs more memory than the site's GPU has",
     Reason.LOCAL_LAYERS_LOST: "the site's own values of the tensors in model.local are lost",
     Reason.TRAINING_FAILED: "local training failed",
     Reason.QUORUM_LOST: "too few sites are left to reach the quorum",

@@ -15,6 +15,7 @@ from monai.data import DataLoader
 from monai.networks.nets import DynUNet
 
 import fedward
+from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.networks import forward
@@ -79,6 +80,22 @@ def train(
     """
     with _fastest_layout(network, plan.training):
         _train(network, cases, plan, task, checkpoint, private)
+
+
+def try_step(network: torch.nn.Module, plan: Plan) -> None:
+    """Compute one gradient on empty crops, so that a GPU that is too small fails before any scan is read.
+
+    The network's running statistics change, so its weights must be loaded afterwards.
+    """
+    device = next(network.parameters()).device
+    size = 1 if plan.training.differential_privacy else plan.training.batch_size
+    images = torch.zeros((size, len(plan.data.modalities), *volume_patch(plan)), device=device)
+    regions = torch.zeros((size, len(region_names(plan.data)), *volume_patch(plan)), dtype=torch.uint8, device=device)
+    start_training(network, plan.model)
+    with mixed_precision(device, half_precision(device) if plan.training.amp else None):
+        logits = forward(network, images, plan)
+    compute_loss(logits, regions, plan.training).backward()  # type: ignore[no-untyped-call]
+    network.zero_grad(set_to_none=True)
 
 
 def _uses_cpu_amp(network: torch.nn.Module, training: Training) -> bool:

@@ -25,7 +25,7 @@ with without_optional_packages():
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict
     from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network, initialise
-    from fedward_imaging.segmentation.training import SAVE_EVERY_S, train
+    from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
     from fedward_imaging.segmentation.validation import compare, evaluate, score_cases
     from fedward_imaging.training.checkpoint import Checkpoint
@@ -63,12 +63,14 @@ def main() -> None:
     if not job.folders:
         initialise(network, plan)
         fedward.connect(network)
+    network.to(device)
+    if device.type != "cpu" and plan.rounds.count and not plan.is_external(job.site):
+        try_step(network, plan)
     cases = load_cases(job.folders, plan, threads, job.state, is_external=plan.is_external(job.site))
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )
     federation.test_cases = len(cases.test)
-    network.to(device)
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
     for task in federation:
         task.load(network)

@@ -79,5 +79,14 @@ def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
 def test_a_step_leaves_room_for_the_driver(data, network, memory_gib):
     plan = plan_for(data, memory_gib=memory_gib, model={"network": {"name": network}})
     share = traced_peak(plan) / (memory_gib * GIB)
-    print(f"{share:.2f}")  # noqa: T201
     assert 0.25 < share <= 0.85
+
+
+def test_running_out_of_gpu_memory_has_its_own_reason_and_remedy():
+    import torch
+
+    from fedward.__main__ import explain
+
+    refused = explain(torch.OutOfMemoryError("CUDA out of memory"))
+    assert refused.reason == "GpuOutOfMemory"
+    assert "model.auto.memory" in refused.detail

@@ -19,7 +19,7 @@ def work(network, plan, cases, folder):
     """Take two steps; return the weights, the metrics of a case, and a prediction."""
     from fedward.models import arrays_of
     from fedward_imaging.segmentation.inference import segment
-    from fedward_imaging.segmentation.training import train
+    from fedward_imaging.segmentation.training import train, try_step
     from fedward_imaging.segmentation.validation import score_case
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_node.trainer.programs.dp_sgd import DpSgd
@@ -28,6 +28,7 @@ def work(network, plan, cases, folder):
     task.progress = lambda *_, **__: None
     task.proximal_term = lambda _: 0.0
     private = DpSgd(plan, 1) if plan.training.differential_privacy else None
+    try_step(network, plan)
     train(network, cases.training, plan, task, Checkpoint(folder / "absent", "key"), private)
     found = segment(network, models.draw(5)[0][None], np.eye(4), plan)
     return arrays_of(network), score_case(network, cases.validation[0](), plan), found.values
