@@ -17,7 +17,7 @@ from fedward_autoconfig.pool import pool_sites
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.regions import choose_regions
 from fedward_autoconfig.schedule import choose_schedule
-from fedward_autoconfig.slices import choose_slices, uses_slices
+from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
 
@@ -68,6 +68,7 @@ def configure(
     else:
         geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
     choose_mirror(draft, pool)
+    choose_mirrored_prediction(draft)
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)

@@ -78,7 +78,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
-    evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(pool, geometry)
+    evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
     every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
     reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
     draft.choose("evaluation.every", every, reason)
@@ -159,9 +159,11 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
         draft.choose("aggregation", {"algorithm": "FedAvgM", "serverMomentum": momentum}, reason)
 
 
-def _evaluation_work(pool: Pool, geometry: Geometry) -> float:
+def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:
     """Return the cost of one case: windows that overlap by half, each a third of a training crop, and its scores."""
     along_axes = zip(geometry.shape, geometry.patch, strict=True)
     windows = math.prod(max(1, math.ceil(length / max(1, crop / 2)) - 1) for length, crop in along_axes)
+    if draft.get("model.network.args.mirror_axis") is not None:
+        windows *= 2
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
     return windows * geometry.crop_work / 3 + scoring

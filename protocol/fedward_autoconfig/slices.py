@@ -71,6 +71,15 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL + _WORK_PER_OUTPUT * outputs))
 
 
+def choose_mirrored_prediction(draft: Draft) -> None:
+    """Let a ResNetUNet that the rules chose also predict the mirror image, if it trains on mirrored slices."""
+    is_chosen = any(choice.field == "model.network.name" for choice in draft.choices)
+    axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
+    if draft.has_resnet and is_chosen and axes:
+        reason = "the mean with the prediction for the mirror image is a little better than either"
+        draft.choose("model.network.args.mirror_axis", axes[0], reason)
+
+
 def _slice_axis(draft: Draft, pool: Pool) -> int | None:
     """Return the axis along which a volume is sliced: the job's, or the coarsest, and of equal ones the last."""
     if pool.dimensions == 2:

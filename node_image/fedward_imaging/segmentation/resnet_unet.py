@@ -25,12 +25,23 @@ class ResNetUNet(nn.Module):
         in_channels: of an image.
         out_channels: logits of a voxel.
         slice_axis: of a volume; the slices along it are segmented one by one.
+        mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
     """
 
-    def __init__(self, spatial_dims: int, in_channels: int, out_channels: int, slice_axis: int = 2) -> None:
+    def __init__(
+        self,
+        spatial_dims: int,
+        in_channels: int,
+        out_channels: int,
+        slice_axis: int = 2,
+        mirror_axis: int | None = None,
+    ) -> None:
         super().__init__()
         if spatial_dims not in (2, 3) or slice_axis not in (0, 1, 2):
             raise ValueError("spatial_dims must be 2 or 3, and slice_axis 0, 1 or 2")
+        if mirror_axis not in (None, *range(spatial_dims)):
+            raise ValueError("mirror_axis must be an axis of the images")
+        self.mirror_axis = mirror_axis
         self.slice_axis = slice_axis if spatial_dims == 3 else None
         self.encoder = ResNet(
             "basic",
@@ -62,6 +73,13 @@ class ResNetUNet(nn.Module):
 
     def forward(self, images: torch.Tensor) -> torch.Tensor:
         """Return the logits (batch, out_channels, *size) of images (batch, in_channels, *size)."""
+        logits = self._segment_slices(images)
+        if self.training or self.mirror_axis is None:
+            return logits
+        axis = 2 + self.mirror_axis
+        return (logits + self._segment_slices(images.flip(axis)).flip(axis)) / 2
+
+    def _segment_slices(self, images: torch.Tensor) -> torch.Tensor:
         if self.slice_axis is None:
             return self._segment(images)
         slices = images.movedim(2 + self.slice_axis, 1)

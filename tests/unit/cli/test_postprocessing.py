@@ -12,6 +12,7 @@ from fedward_protocol.tensors import read_tensors, write_tensors
 
 pytestmark = pytest.mark.torch
 
+RESNET = {"name": "ResNetUNet", "args": {"mirror_axis": 0}}
 UNET = {"name": "UNet", "args": {"channels": [8, 8], "strides": [2], "num_res_units": 1}}
 
 
@@ -31,12 +32,12 @@ def write_lesions(root, second_is_lesion):
 
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
-    [({"name": "ResNetUNet"}, 1, "softmax", False), (UNET, 4, "sigmoid", False), (UNET, 4, "softmax", True)],
+    [(RESNET, 1, "softmax", False), (UNET, 4, "sigmoid", False), (UNET, 4, "softmax", True)],
 )
 def test_validation_decides_and_all_predictions_follow(network, depth, activation, second_is_lesion, tmp_path):
     data = write_lesions(tmp_path / "data", second_is_lesion)
     training = {"patch": [32, 32, depth], "spacing": [1, 1, 2 if depth == 1 else 4], "activation": activation}
-    training |= {"localSteps": 40, "batchSize": 2, "optimizer": {"lr": 0.02}, "loss": "DiceCE", "mirror": []}
+    training |= {"localSteps": 40, "batchSize": 2, "optimizer": {"lr": 0.02}, "loss": "DiceCE", "mirror": [0]}
     plan = folders.a_plan(
         model={"network": network},
         data={"dataset": "lesions", "modalities": ["MR"], "regions": {"lesion": ["lesion"]}},

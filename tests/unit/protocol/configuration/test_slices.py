@@ -56,6 +56,11 @@ def test_thin_slices_small_scans_noise_and_the_users_settings_keep_the_dynunet(d
     assert quick(data, **given).model.network.name == "DynUNet"
 
 
+def test_predictions_are_mirrored_only_if_training_crops_are():
+    assert quick(THICK).model.network.args["mirror_axis"] == 0
+    assert "mirror_axis" not in quick(site((600, 400), labels=["left lung"])).model.network.args
+
+
 def test_a_thin_label_keeps_a_finer_spacing():
     vessels = site((600, 400), labels=[lesion(thickness=12)])
     assert quick(vessels).training.spacing == (1.5, 1.5)
