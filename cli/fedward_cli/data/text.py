@@ -12,7 +12,7 @@ from fedward_cli.data.split import TEST, SplitResult
 from fedward_cli.errors import visible as visible
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey
-from fedward_protocol.datasets.comparison import listed, per_axis
+from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
 from fedward_protocol.datasets.statistics import Statistics
 
 _WIDTH = 100
@@ -26,6 +26,11 @@ def check_text(report: Report) -> str:
     blocks = [survey_text(str(folder), found) for folder, found in report.surveys.items()]
     if sum(found.statistics is not None for found in report.surveys.values()) > 1:
         blocks.append(differences_text(report))
+    # Spacings often differ at every site and between them, and one setting deals with all of that.
+    advice = f"\n{_remedy(RESAMPLE)}"
+    if sum(block.count(advice) for block in blocks) > 1:
+        blocks = [block.replace(advice, "") for block in blocks]
+        blocks.append(f"For all warnings about the spacing{advice}")
     blocks.append(f"{_counted(report.problems, 'problem')}, {_counted(report.warnings, 'warning')}")
     return "\n\n".join(blocks)
 

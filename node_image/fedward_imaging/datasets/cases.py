@@ -17,6 +17,9 @@ IGNORE = "ignore"
 MOST_LABELS = 1 << 16
 """Labels are whole numbers below this."""
 
+LISTED_FORMATS = ("decathlon", "nnunet")
+"""The layouts whose cases dataset.json defines."""
+
 TRAINING = "training"
 VALIDATION = "validation"
 TEST = "test"

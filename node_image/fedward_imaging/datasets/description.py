@@ -18,6 +18,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 DESCRIPTION = "dataset.json"
 NEEDED = 'must have "labels", and "modality" and "training" (Decathlon) or "channel_names" (nnU-Net)'
+VALIDATION_KEYS = ("validation", "val", "valid")
+TEST_KEYS = ("test", "testing")
 
 # A misspelling of one of these would change the result without any other sign.
 _OPTIONAL_KEYS = (

@@ -11,8 +11,18 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.brats import BRATS_CHANNELS
-from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder, Labels, Notice, Volume, notice_about
-from fedward_imaging.datasets.description import NEEDED, Description, invalid, whole_number
+from fedward_imaging.datasets.cases import (
+    TEST,
+    TRAINING,
+    VALIDATION,
+    Case,
+    Folder,
+    Labels,
+    Notice,
+    Volume,
+    notice_about,
+)
+from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
 from fedward_imaging.datasets.masks import with_masks
 from fedward_imaging.datasets.names import stem_of
@@ -20,8 +30,6 @@ from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, sam
 from fedward_protocol.datasets.notices import NoticeCode
 
 _DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
-_VALIDATION_KEYS = ("validation", "val", "valid")
-_TEST_KEYS = ("test", "testing")
 _NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
 """These leave the stored values as they are, as our reader does."""
 
@@ -72,8 +80,8 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     training = _training_entries(files)
     if not training:
         return None
-    validation = _entries(document, _VALIDATION_KEYS)
-    test = _entries(document, _TEST_KEYS)
+    validation = _entries(document, VALIDATION_KEYS)
+    test = _entries(document, TEST_KEYS)
     if not any("label" in entry for entry in validation):
         # Challenges list validation scans whose labels they withhold.
         test += validation
@@ -81,7 +89,9 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     if "training" not in document and not isinstance(document.get("dataset"), dict):
         held_out = {_identity(files, entry) for entry in validation + test}
         training = [entry for entry in training if _identity(files, entry) not in held_out]
-    cases, repeated = _distinct_cases(files, _with_sides(description, training, validation), test)
+    entries = _with_sides(description, training, validation)
+    _check_one_side_each(files, entries, test)
+    cases, repeated = _distinct_cases(files, entries)
     test_cases = tuple(_case(files, entry) for entry in test)
     notices = (
         *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
@@ -178,29 +188,40 @@ def _identity(files: _Files, entry: dict[str, Any]) -> str:
     return files.stem(_first_image(entry)).removesuffix("_0000")
 
 
-def _distinct_cases(
+def _check_one_side_each(
     files: _Files, entries: list[tuple[dict[str, Any], str | None]], test: list[dict[str, Any]]
-) -> tuple[list[Case], list[str]]:
+) -> None:
+    """Refuse a case that is trained on and held out. Some data sets test on their validation cases."""
+    sides: dict[str, set[str | None]] = defaultdict(set)
+    for entry, side in [*entries, *((entry, TEST) for entry in test)]:
+        sides[_identity(files, entry)].add(side)
+    if any(len(own) > 1 and own != {VALIDATION, TEST} for own in sides.values()):
+        raise invalid("lists a case for training and also for validation or test; keep it in one list")
+
+
+def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | None]]) -> tuple[list[Case], list[str]]:
     """Return each case once, and the names of those that are listed again."""
-    sides: dict[str, str | None] = {_identity(files, entry): "test" for entry in test}
     cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
     repeated = []
     for entry, side in entries:
-        identity = _identity(files, entry)
-        other = sides.setdefault(identity, side)
-        if other != side and (other, side) != ("test", VALIDATION):
-            raise invalid("lists a case for training and also for validation or test; keep it in one list")
         case = replace(_case(files, entry), side=side)
-        if cases.setdefault((identity, case.files), case) is not case:
+        key = (_identity(files, entry), case.files)
+        if key in cases:
             repeated.append(case.name)
-    found = list(cases.values())
-    # Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1.
-    names = {case.name for case in found}
-    spans_sides = len({(case.name, case.side) for case in found}) > len(names)
-    if spans_sides or len(names) == 1 < len(found):
-        longer = names_by_path([files.description.folder / identity for identity, _ in cases])
-        found = [replace(case, name=name) for case, name in zip(found, longer, strict=True)]
-    return found, repeated
+        else:
+            cases[key] = case
+    paths = [files.description.folder / identity for identity, _ in cases]
+    return _with_telling_names(list(cases.values()), paths), repeated
+
+
+def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
+    """Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1."""
+    names = {case.name for case in cases}
+    is_on_two_sides = len({(case.name, case.side) for case in cases}) > len(names)
+    are_all_equal = len(names) == 1 and len(cases) > 1
+    if not is_on_two_sides and not are_all_equal:
+        return cases
+    return [replace(case, name=name) for case, name in zip(cases, names_by_path(paths), strict=True)]
 
 
 def _case(files: _Files, entry: dict[str, Any]) -> Case:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections import Counter
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
@@ -12,14 +12,13 @@ from typing import Any
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.visits import suspected_visits
+from fedward_protocol.datasets.identifiers import caseless, loose
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
-_LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
-_MOST_VISITS = 20
-"""Larger groups whose common name has no number are rather centres or diagnoses than patients."""
 _REMEDY = 'Give "patientPattern" or "patients" in dataset.json, or set data.patientPattern.'
 
 _log = logging.getLogger(__name__)
@@ -44,10 +43,15 @@ def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = 
 
 
 def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
-    """Return each case's patient. Cases stay together if either the data set or the job's pattern joins them."""
+    """Return each case's patient. Cases stay together if either the data set or the job's pattern joins them.
+
+    Letter case and spaces do not tell patients apart.
+    """
     matched = [_match(pattern or _BRATS_OR_BIDS, case.name) for case in cases]
     patients = [case.patient or match or normal_name(case.name) for case, match in zip(cases, matched, strict=True)]
-    return _join(patients, matched)
+    for links in (matched, [case.patient or match for case, match in zip(cases, matched, strict=True)]):
+        patients = _join(patients, [link and caseless(link) for link in links])
+    return patients
 
 
 def with_patients(folder: Folder, description: Description) -> Folder:
@@ -73,11 +77,22 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
     if pattern or any(case.patient for case in cases):
         missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
         message = "the pattern or map of patients misses cases, which count as one patient each"
-        return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY)
+        return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)})
-    suspects = sorted({*_share_all_but_last_part(names), *_share_first_number(names)})
     message = "cases may belong to the same patient and fall on both sides of the split"
-    return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+    return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+
+
+def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
+    """Warn about patients such as 007 and 7, or P-1 and P1, which a spreadsheet or a typist may have made of one."""
+    patients = group_cases(cases, pattern)
+    spellings = defaultdict(set)
+    for patient in patients:
+        spellings[loose(patient)].add(patient)
+    suspects = [case.name for case, patient in zip(cases, patients, strict=True) if len(spellings[loose(patient)]) > 1]
+    message = "patients differ only in leading zeros, separators or accents, and count as different people"
+    remedy = 'If they are one person, give their cases one spelling under "patients" in dataset.json.'
+    return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
 
 
 def _match(pattern: str, name: str) -> str | None:
@@ -107,33 +122,3 @@ def _join(patients: list[str], links: Sequence[str | None]) -> list[str]:
             kept, *others = sorted(both, key=lambda name: (len(name), name))
             merged.update(dict.fromkeys(others, kept))
     return list(map(final, patients))
-
-
-def _share_all_but_last_part(names: list[str]) -> list[str]:
-    """Find names such as smith_1 and smith_2, P01a and P01b, or P02 and P02 (copy)."""
-    stems = {name: _LAST_PART.sub("", name) for name in names}
-    sizes = Counter(stems.values())
-    suspects = []
-    for name, stem in stems.items():
-        if stem != name and stem in stems:
-            suspects += [stem, name]
-        elif len(sizes) > 1 and 1 < sizes[stem] <= _MOST_VISITS:
-            suspects.append(name)
-    return suspects
-
-
-def _share_first_number(names: list[str]) -> list[str]:
-    """Find names that agree up to the first number that varies, such as P01V1 and P01_2020_05_17."""
-    parts = {name: tuple(re.findall(r"\D*\d+", name)) for name in names}
-    for count in range(1, max(map(len, parts.values()), default=0) + 1):
-        sizes = Counter(each[:count] for each in parts.values() if each)
-        if len(sizes) > 1:
-            # Random identifiers share a first number by chance, and differ in what precedes it.
-            prefixes = {stem[-1].rstrip("0123456789") for stem in sizes}
-            is_numbering = 2 * len(prefixes) <= len(sizes) and not all(map(_is_random, names))
-            return [name for name in names if is_numbering and sizes[parts[name][:count]] > 1]
-    return []
-
-
-def _is_random(name: str) -> bool:
-    return re.search(r"(?=\d*[a-f])[0-9a-f]{12}", name.replace("-", "")) is not None

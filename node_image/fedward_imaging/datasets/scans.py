@@ -15,13 +15,10 @@ from fedward_imaging.datasets.label_maps import LabelMap, read_label_map
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
-from fedward_imaging.io.image_file import ImageFile, unreadable
+from fedward_imaging.io.image_file import LUMA, ImageFile, unreadable
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
-
-_LUMA = np.array([0.299, 0.587, 0.114], np.float32)
-"""ITU-R BT.601."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,7 +137,7 @@ def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCod
         if (values == values[..., :1]).all():
             return values[..., 0]
         findings.add(NoticeCode.COLOUR_DROPPED)
-        return np.asarray(values @ _LUMA)
+        return np.asarray(values @ LUMA)
     if expected is not None and count > expected:
         raise unreadable(
             f"{name} has {count} volumes instead of {expected}; name each as a channel, or keep {expected}"

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import csv
 import os
+import re
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Notice
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALIDATION, Case, Folder, Notice
+from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
-from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.names import CaseNames, normal_name, stem_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -21,6 +22,8 @@ SPLIT = "split.json"
 _FOLDS = "splits_final.json"
 _TABLE = "meta.csv"
 _TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
+_LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
+_SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
 
 
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
@@ -37,8 +40,11 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
 def with_sides(folder: Folder, description: Description) -> Folder:
     """Set the sides that the files beside dataset.json give. The root's split.json is read when dividing."""
     cases: Sequence[Case] = folder.cases
-    if folder.format == "masks" and (description.folder / _TABLE).exists():
-        cases = _follow_table(description.folder / _TABLE, cases)
+    if folder.format not in LISTED_FORMATS:
+        cases = _follow_lists(listed_sides(folder, description), cases)
+    for place in dict.fromkeys((description.folder, folder.root or description.folder)):
+        if (place / _TABLE).exists():
+            cases = _follow_table(place / _TABLE, cases)
     entries = description.document.get("training")
     lists_folds = isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
     has_folds = lists_folds or (description.folder / _FOLDS).exists()
@@ -51,6 +57,59 @@ def with_sides(folder: Folder, description: Description) -> Folder:
         message = "the data set has cross-validation folds, but chooses none, so they do not decide the split"
         notices += (Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, 'Set "validationFold" in dataset.json.'),)
     return replace(folder, cases=tuple(cases), notices=notices)
+
+
+def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:
+    """Return the cases in each list of dataset.json, for a layout that finds its cases without these lists.
+
+    A list that fits no case describes other files, and is left out.
+
+    Raises:
+        RefusedError: a list for training or validation fits only in part.
+    """
+    lists = {key: entries for key in _LIST_SIDES if isinstance(entries := description.document.get(key), list)}
+    if not any(lists.values()):
+        return {}
+    names = CaseNames(case.name for case in folder.cases)
+    by_file = {_file_key(path): normal_name(case.name) for case in folder.cases for path in case.files}
+    found = {}
+    for key, entries in lists.items():
+        texts = list(map(_first_text, entries))
+        cases = [by_file.get(_file_key(description.folder / text)) or names.resolve(text) for text in texts]
+        known = names.names.intersection(cases)
+        if known and not known.issuperset(cases) and _LIST_SIDES[key] != TEST:
+            raise invalid(f'lists cases under "{key}" that are not in the folder; correct or remove them')
+        if known:
+            found[key] = set(known)
+    return found
+
+
+def _first_text(entry: Any) -> str:
+    """Return the name or the first image of a listed case."""
+    if isinstance(entry, dict):
+        entry = entry.get("image", entry.get("images"))
+    first = entry[0] if isinstance(entry, list) and entry else entry
+    return str(first).replace("\\", "/").replace("\0", "")
+
+
+def _file_key(path: Path) -> str:
+    return stem_of(os.path.abspath(path))  # noqa: PTH100 - links are not followed
+
+
+def _follow_lists(lists: dict[str, set[str]], cases: Sequence[Case]) -> Sequence[Case]:
+    sides: dict[str, str] = {}
+    for key, names in lists.items():  # training comes first
+        if _LIST_SIDES[key] != TRAINING and not names.isdisjoint(lists.get(TRAINING, ())):
+            raise invalid("lists a case for training and also for validation or test; keep it in one list")
+        sides = dict.fromkeys(names, _LIST_SIDES[key]) | sides
+    return _with_found_sides(cases, sides, "" if TRAINING in lists else TRAINING)
+
+
+def _with_found_sides(cases: Sequence[Case], sides: dict[str, str], unlisted: str) -> list[Case]:
+    found = [sides.get(normal_name(case.name), unlisted) for case in cases]
+    # A part of the data set often comes with the whole table, and may have none of its few validation cases.
+    undecided = None if VALIDATION in found else TRAINING
+    return [replace(case, side=None if side == undecided else side) for case, side in zip(cases, found, strict=True)]
 
 
 def _holds_names(listed: Any, keys: set[str]) -> bool:
@@ -91,18 +150,21 @@ def _follow_fold(path: Path, fold: int, cases: Sequence[Case]) -> list[Case]:
 
 
 def _follow_table(path: Path, cases: Sequence[Case]) -> Sequence[Case]:
-    sides = _read_table(path)
+    names = CaseNames(case.name for case in cases)
+    sides = {names.resolve(name): side for name, side in _read_table(path).items()}
     if not sides:
         return cases
-    found = [sides.get(normal_name(case.name), "") for case in cases]
-    # A part of the data set often comes with the whole table, and may have none of its few validation cases.
-    undecided = None if VALIDATION in found else TRAINING
-    return [replace(case, side=None if side == undecided else side) for case, side in zip(cases, found, strict=True)]
+    if names.names.isdisjoint(sides):
+        detail = f'no "image_id" in {_TABLE} is the name of a case; correct them, or remove its column "split"'
+        raise RefusedError(Reason.MALFORMED, detail)
+    if any(case.side is not None and sides.get(normal_name(case.name), "") != case.side for case in cases):
+        raise RefusedError(Reason.MALFORMED, f"{_TABLE} and dataset.json split differently; keep one of the two splits")
+    return _with_found_sides(cases, sides, "")
 
 
 def _read_table(path: Path) -> dict[str, str]:
     lines = read_text(path, Reason.MALFORMED).splitlines()
-    start = next((number for number, line in enumerate(lines) if "split" in line.lower()), None)
+    start = next((number for number, line in enumerate(lines) if _SPLIT_COLUMN.search(line)), None)
     if start is None:
         return {}
     form = f'{_TABLE} must give each "image_id" one "split": train, val or test'

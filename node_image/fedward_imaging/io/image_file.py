@@ -13,6 +13,8 @@ from numpy.typing import NDArray
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_protocol.reasons import Reason, RefusedError
 
+LUMA = np.array([0.299, 0.587, 0.114], np.float32)
+"""The shares of red, green and blue in a picture's brightness, by ITU-R BT.601."""
 MOST_VOXELS = 1 << 31
 """Of one file, over all of its channels."""
 

@@ -11,7 +11,7 @@ from fedward_imaging.datasets.cases import Notice, notice_about
 from fedward_imaging.datasets.layouts import Folder, is_ct
 from fedward_imaging.survey.measurements import Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
-from fedward_protocol.datasets.comparison import SPACING_RATIO, listed, per_axis
+from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
 
 _NOT_HOUNSFIELD = {
@@ -95,8 +95,7 @@ def _spacing(cases: _Cases) -> Iterator[Notice]:
         f"the spacing varies by more than a factor of {SPACING_RATIO}; "
         f"its median is {per_axis(percentile(spacings, 50))} mm"
     )
-    remedy = "Set training.spacing to resample all scans to one spacing; model.auto does that for you."
-    yield from _about(unusual, NoticeCode.SPACING_MIXED, message, remedy)
+    yield from _about(unusual, NoticeCode.SPACING_MIXED, message, RESAMPLE)
 
 
 def _size(cases: _Cases) -> Iterator[Notice]:

@@ -10,6 +10,8 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
 
+RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
+"""The remedy for spacings that differ."""
 SPACING_RATIO = 1.5
 """Spacings that differ by more than this factor along an axis show anatomy at different scales."""
 _CONTRAST = 150.0
@@ -86,8 +88,8 @@ def _grids(sites: _Sites) -> Iterator[Difference]:
     axes = zip(*(each.spacing for each in sites.values()), strict=True)
     if any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
-        remedy = "Set training.spacing to resample all scans to one spacing; model.auto does that for you."
-        yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), f"the spacing is {_by_site(spacings)}", remedy)
+        message = f"the spacing is {_by_site(spacings)}"
+        yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)
 
 
 def _channels(sites: _Sites) -> Iterator[Difference]:

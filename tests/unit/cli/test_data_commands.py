@@ -221,3 +221,9 @@ def test_bad_input_is_refused_and_nothing_is_written(tmp_path, monkeypatch, comm
     with pytest.raises(InputError, match=message):
         data(*command.split())
     assert files(tmp_path) == before
+
+
+def test_the_remedy_for_spacings_is_given_once(tmp_path):
+    north = site(site(tmp_path / "north"), ["thick"], spacing=(1, 1, 5))
+    text = data("check", north, site(tmp_path / "south", spacing=(3, 3, 3))).stdout
+    assert [text.count(each) for each in ("SpacingMixed", "SpacingDiffers", "training.spacing")] == [1, 1, 1]

@@ -9,7 +9,8 @@ import pytest
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
 from fedward_imaging.datasets.dataset import case_patients, inspect, load, patients_of
-from fedward_imaging.datasets.layouts import find_cases, is_ct
+from fedward_imaging.datasets.layouts import Case, find_cases, is_ct
+from fedward_imaging.datasets.patients import patient_notices
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -189,3 +190,83 @@ def test_ct_is_recognised_by_its_names():
 def test_libraries_are_imported_only_where_needed(module, library):
     code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+NUMBERED = ["DU5849", "DU5851", "DU6399", "DU7008", "DU7013", "DU8162"]
+
+
+@pytest.mark.parametrize(
+    ("names", "suspects"),
+    [
+        ([*NUMBERED, "DUA5TR", "DUA5TS", "DUA61A", "DUA61B"], []),
+        (["FGA4MT", "FGA4MU", "FGA60K", "FG5962"], []),
+        (["TCGA_CS_4941", "TCGA_CS_4942", "TCGA_DU_A5TR", "TCGA_DU_A5TS", "TCGA_DU_5849"], []),
+        ([*NUMBERED, "DUA5TR_1", "DUA5TR_2", "DUA5TS_1"], ["DUA5TR_1", "DUA5TR_2"]),
+        (["P01a", "P01b", "P02", "P03"], ["P01a", "P01b"]),
+        (["P01ED", "P01ES", "P02ED", "P02ES"], ["P01ED", "P01ES", "P02ED", "P02ES"]),
+        (["smith_2019", "smith_2021", "jones_2020"], ["smith_2019", "smith_2021"]),
+    ],
+)
+def test_visits_are_told_from_similar_codes(names, suspects):
+    notices = patient_notices([Case(name, {}, None) for name in names], None)
+    assert [name for notice in notices for name in notice.cases] == suspects
+
+
+def test_a_patient_counts_once_in_any_letter_case_and_other_spellings_get_a_warning(tmp_path):
+    spellings = ["ANNA", "Anna ", "007", "7", "P1-11", "P11-1"]
+    folder = find_cases(nnunet(tmp_path, patients=dict(zip(NAMES, spellings, strict=True))))
+    assert case_patients(folder, Data(dataset="site")) == ["ANNA", "ANNA", "007", "7", "P1-11", "P11-1"]
+    assert warnings_of(tmp_path) == {"SamePatientSuspected": 2}
+    assert patients_of(["p1_a", "P1_b", "P2_a"], r"(?i)^(p\d)") == ["P1", "P1", "P2"]
+
+
+def masks(root):
+    for name in NAMES:
+        save(root / f"{name}/ct.nii.gz", noise(name))
+        save(root / f"{name}/masks/liver.nii.gz", boxes(1))
+    return root
+
+
+def brats(root):
+    for name in NAMES:
+        for channel in ("t1c", "t1n", "t2w", "t2f"):
+            save(root / f"{name}/{name}-{channel}.nii.gz", noise(name + channel))
+        save(root / f"{name}/{name}-seg.nii.gz", boxes(1, 2, 3))
+    return root
+
+
+def write_table(root, names=NAMES):
+    sides = ("train", "train", "train", "val", "val", "test")
+    rows = (f"{name};{side}" for name, side in zip(names, sides, strict=True))
+    (root / "meta.csv").write_text("\n".join(["image_id;split", *rows]))
+
+
+@pytest.mark.parametrize("layout", [nnunet, masks, brats])
+def test_a_table_fixes_the_split_in_every_layout(layout, tmp_path):
+    write_table(layout(tmp_path))
+    split = split_of(tmp_path)
+    assert (split.training, split.validation) == (list(NAMES[:3]), list(NAMES[3:5]))
+
+
+def test_a_table_that_cannot_be_followed_is_refused_and_one_without_a_split_is_ignored(tmp_path):
+    write_table(nnunet(tmp_path), "abcdef")
+    with pytest.raises(RefusedError, match="is the name of a case"):
+        find_cases(tmp_path)
+    write_table(nnunet(tmp_path, validation=entries(NAMES[:1])))
+    with pytest.raises(RefusedError, match="split differently"):
+        find_cases(tmp_path)
+    (tmp_path / "meta.csv").write_text("image_id;protocol\ncase0;split bolus")
+    assert split_of(tmp_path).validation == ["case0"]
+
+
+@pytest.mark.parametrize(("layout", "image"), [(masks, "./case4/ct.nii.gz"), (brats, "case4/case4-t1c.nii.gz")])
+def test_the_lists_of_dataset_json_fix_the_split_in_every_layout(layout, image, tmp_path):
+    declare(layout(tmp_path), val=["case3", {"image": image}], test=["case5"])
+    split = split_of(tmp_path)
+    assert (split.training, split.validation) == (list(NAMES[:3]), list(NAMES[3:5]))
+    assert "FieldsNotApplied" not in warnings_of(tmp_path)
+    declare(tmp_path, val=["case3", "absent"])
+    with pytest.raises(RefusedError, match="not in the folder"):
+        find_cases(tmp_path)
+    declare(tmp_path, val=["absent"])
+    assert warnings_of(tmp_path)["FieldsNotApplied"] == 1

@@ -1,0 +1,88 @@
+"""Guess from their names which cases are visits of one patient. The guess only gives a warning."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+_LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
+"""What follows the last separator, or one letter after a number."""
+_LETTERS_AFTER_NUMBER = re.compile(r"(?<=\d)[A-Za-z]{1,2}(?![A-Za-z\d])")
+_VISIT_LETTERS = ("a", "b", "c", "l", "r")
+"""These count visits or name sides."""
+_SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
+"""Of three characters or more, and no year or date."""
+_MOST_VISITS = 20
+"""Larger groups whose common name has no number are rather centres or diagnoses than patients."""
+
+
+def suspected_visits(names: Sequence[str]) -> list[str]:
+    """Return the names that share their patient's part with another, in order."""
+    originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
+    numbered = list(originals)
+    suspects = {*_share_all_but_last_part(numbered), *_share_first_number(numbered)}
+    return sorted(originals[name] for name in suspects)
+
+
+def _code_letters(names: Sequence[str]) -> dict[str, re.Match[str] | None]:
+    """Find the letters that end a patient's code, as in DUA5TR, unlike those that end a visit, as in P01b or P01ED."""
+    found = {name: _LETTERS_AFTER_NUMBER.search(name) for name in names}
+    stems = defaultdict(set)
+    for name, letters in found.items():
+        if letters:
+            stems[letters[0]].add(name[: letters.start()])
+    of_length = Counter(map(len, names))
+    digits = Counter((len(name), place) for name in names for place, sign in enumerate(name) if sign.isdecimal())
+
+    def end_a_code(name: str, letters: re.Match[str]) -> bool:
+        stand_for_digits = 2 * digits[len(name), letters.end() - 1] > of_length[len(name)]
+        name_a_visit = letters[0].lower() in _VISIT_LETTERS or len(stems[letters[0]]) > 1
+        return stand_for_digits or not name_a_visit
+
+    return {name: letters if letters and end_a_code(name, letters) else None for name, letters in found.items()}
+
+
+def _code_as_number(name: str, letters: re.Match[str] | None) -> str:
+    """Write the letters of a code as digits, so that the rules below treat it like any patient's number."""
+    if letters is None:
+        return name
+    return name[: letters.start()] + "".join(f"{ord(letter):03}" for letter in letters[0]) + name[letters.end() :]
+
+
+def _share_all_but_last_part(names: list[str]) -> list[str]:
+    """Find names such as smith_1 and smith_2, P01a and P01b, or P02 and P02 (copy)."""
+    stems = {name: _LAST_PART.sub("", name) for name in names}
+    last_parts = {name: name[len(stem) :].lstrip("-_. (") for name, stem in stems.items()}
+    sizes = Counter(stems.values())
+    repeats = Counter(last_parts.values())
+    suspects = []
+    for name, stem in stems.items():
+        extends_another_name = stem != name and stem in stems
+        is_in_small_group = len(sizes) > 1 and 1 < sizes[stem] <= _MOST_VISITS
+        # In TCGA_CS_4941, the stem is a centre, and the last part is the patient.
+        is_serial_number = _SERIAL_NUMBER.fullmatch(last_parts[name]) and repeats[last_parts[name]] == 1
+        ends_with_patient = is_serial_number and not re.search(r"\d", stem)
+        if extends_another_name:
+            suspects += [stem, name]
+        elif is_in_small_group and not ends_with_patient:
+            suspects.append(name)
+    return suspects
+
+
+def _share_first_number(names: list[str]) -> list[str]:
+    """Find names that agree up to the first number that varies, such as P01V1 and P01_2020_05_17."""
+    parts = {name: tuple(re.findall(r"\D*\d+", name)) for name in names}  # each ends with a number
+    for count in range(1, max(map(len, parts.values()), default=0) + 1):
+        sizes = Counter(each[:count] for each in parts.values() if each)
+        if len(sizes) > 1:
+            # Random identifiers share a first number by chance, and differ in what precedes it.
+            prefixes = {stem[-1].rstrip("0123456789") for stem in sizes}
+            is_numbering = 2 * len(prefixes) <= len(sizes) and not all(map(_is_random, names))
+            return [name for name in names if is_numbering and sizes[parts[name][:count]] > 1]
+    return []
+
+
+def _is_random(name: str) -> bool:
+    """Return whether a name holds a hash or a UUID."""
+    return re.search(r"(?=\d*[a-f])[0-9a-f]{12}", name.replace("-", "")) is not None
