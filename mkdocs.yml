@@ -14,7 +14,6 @@ nav:
   - Scans:
       - Data: data.md
       - Import DICOM: dicom.md
-      - How DICOM is read: dicom-series.md
       - Check and split data: data-check.md
   - Training:
       - The fedward command: cli.md

@@ -14,6 +14,9 @@ SOP_CLASSES = {
     "PT": uid.PositronEmissionTomographyImageStorage,
     "DX": uid.DigitalXRayImageStorageForPresentation,
     "CR": uid.ComputedRadiographyImageStorage,
+    "MG": uid.DigitalMammographyXRayImageStorageForPresentation,
+    "NM": uid.NuclearMedicineImageStorage,
+    "US": uid.UltrasoundImageStorage,
 }
 PATIENT = {
     "PatientName": "Doe^Jane",

@@ -35,6 +35,9 @@ def predict(
     rules: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Rules of `data import` that choose the DICOM series.")
     ] = None,
+    rtstruct: Annotated[
+        bool, typer.Option("--rtstruct", help="For DICOM, also write an RT Structure Set for planning systems.")
+    ] = False,
 ) -> None:
     """Segment new scans with a trained model: one label map for each, on the scan's own grid.
 
@@ -49,5 +52,5 @@ def predict(
 
     trained = open_model(model)
     labels = choose_labels(trained, label or (), labels_from)
-    if not predict_all(trained, labels, inputs, out, overwrite=overwrite, rules=rules):
+    if not predict_all(trained, labels, inputs, out, overwrite=overwrite, rules=rules, rtstruct=rtstruct):
         raise typer.Exit(FAILED)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fedward_cli.errors import visible
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.importing.inventory import Inventory
+from fedward_imaging.importing.inventory import Inventory, Kind
 from fedward_imaging.importing.report import Findings, Report
 from fedward_imaging.importing.rules import Rules
 
@@ -38,7 +38,7 @@ def draft_text(inventory: Inventory, rules: Rules, report: Report) -> str:
     comments = ["series  drawn  modality  description"]
     for (modality, description), kind in sorted(inventory.kinds.items()):
         volumes = f"  select one of {json.dumps(kind.volumes)}" if kind.volumes else ""
-        comments.append(f'{kind.series:6} {kind.drawn:6}  {modality:9} "{description}"{volumes}')
+        comments.append(f'{kind.series:6} {kind.drawn:6}  {modality:9} "{description}"{volumes}{_conditions(kind)}')
     if inventory.structures:
         comments += ["", "studies  structure"]
         comments += [
@@ -61,6 +61,18 @@ def finding_lines(kind: str, findings: Findings) -> Iterator[str]:
     for message, places in sorted(findings.places.items()):
         yield visible(f"{kind} ({len(places)}): {message}")
         yield from (f"    {visible(place)}" for place in sorted(places)[:_SHOWN_PLACES])
+
+
+def refusal_lines(report: Report) -> Iterator[str]:
+    """Yield what an import that could not start has found."""
+    yield from map(visible, _left_out(report))
+    yield from finding_lines("problem", report.problems)
+
+
+def _conditions(kind: Kind) -> str:
+    """List the values that tell series of one description apart."""
+    shown = {key: sorted(values - {""}) for key, values in kind.conditions.items() if values - {"", "image"}}
+    return "".join(f"  {key}: {_flow(values)}" for key, values in shown.items())
 
 
 def _flow(value: object) -> str:
@@ -86,11 +98,15 @@ def _totals(report: Report) -> str:
     return f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
 
 
-def _findings(report: Report) -> Iterator[str]:
+def _left_out(report: Report) -> Iterator[str]:
     if report.other_files:
-        yield f"left out ({report.other_files}): files that are no DICOM"
+        yield f"left out ({report.other_files}): files that are no DICOM, or a DICOMDIR"
     for message, places in sorted(report.unused.places.items()):
         yield f"left out ({len(places)}): {message}"
+
+
+def _findings(report: Report) -> Iterator[str]:
+    yield from _left_out(report)
     if report.unmapped:
         names = ", ".join(f'"{name}"' for name, _ in report.unmapped.most_common(_SHOWN_STRUCTURES))
         yield f"left out ({len(report.unmapped)}): structures that are no label: {names}"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from fedward_cli.data.import_text import draft_text, finding_lines, import_text
+from fedward_cli.data.import_text import draft_text, import_text, refusal_lines
 from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
@@ -16,7 +16,7 @@ from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.run import import_dicom, preview
-from fedward_imaging.importing.sources import list_sources
+from fedward_imaging.importing.sources import export_of, list_sources
 from fedward_imaging.importing.state import check_places, default_state
 
 
@@ -32,7 +32,7 @@ class Origin:
 
     @property
     def path(self) -> Path | None:
-        return None if "://" in self.source else Path(self.source)
+        return None if "://" in self.source else export_of(Path(self.source))
 
 
 def run_import(
@@ -57,7 +57,7 @@ def run_import(
             return draft_text(inventory, rules, report), True
         import_dicom(sources, out, rules, state, workers, report, progress)
     except CannotImportError as error:
-        raise InputError("\n".join([str(error), *finding_lines("problem", report.problems)])) from None
+        raise InputError("\n".join([str(error), *refusal_lines(report)])) from None
     except sqlite3.DatabaseError as error:
         raise InputError(f"{error}; free space in {state} and in TMPDIR, or restore the state") from None
     has_cases = report.changes.total() > report.changes["removed"]

@@ -18,7 +18,7 @@ from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
 from fedward_imaging.datasets.layouts import Case, wanted_channels
 from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
-from fedward_imaging.dicom.seg_writing import Algorithm
+from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
 
@@ -34,14 +34,19 @@ def predict_all(
     *,
     overwrite: bool,
     rules: Path | None = None,
+    rtstruct: bool = False,
 ) -> bool:
     """Write a label map for each scan, and a DICOM-SEG for DICOM; return whether every scan has one.
+
+    With `rtstruct`, DICOM also gets an RT Structure Set.
 
     Raises:
         InputError: nothing can be predicted; `out` is then untouched.
     """
     cases, warnings = _find_cases(model, inputs, rules)
-    output = Output(out, cases, overwrite=overwrite)
+    if rtstruct and not any(isinstance(case, DicomCase) for case in cases):
+        raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
+    output = Output(out, cases, overwrite=overwrite, rtstruct=rtstruct)
     console = Console(stderr=True)
     typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
@@ -62,6 +67,8 @@ def predict_all(
     typer.echo(f"wrote {written} of {len(cases)} label maps to {out}\nvolumes: {output.table}")
     if segs := sum(output.seg_of(case).exists() for case in cases):
         typer.echo(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
+    if sets := sum(path.exists() for path in map(output.rtstruct_of, cases) if path):
+        typer.echo(f"RT Structure Sets, for research only: {sets} in {out / '*.rtstruct.dcm'}")
     return written == len(cases)
 
 
@@ -92,7 +99,7 @@ def _load(model: TrainedModel, labels: Labels) -> Predictor:
 def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Output, console: Console) -> bool:
     try:
         if isinstance(case, DicomCase):
-            prediction = predict_series(predictor, case, algorithm, output.seg_of(case))
+            prediction = predict_series(predictor, case, algorithm, output.seg_of(case), output.rtstruct_of(case))
         else:
             prediction = predictor.predict(case)
         output.add(case, prediction)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +21,7 @@ from fedward_imaging.dicom.series import Series, group_series
 from fedward_imaging.importing.channels import Scan, choose_scans, model_channels
 from fedward_imaging.importing.rules import SeriesRule
 from fedward_imaging.importing.sources import list_sources
+from fedward_imaging.importing.studies import group_studies
 from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
 from fedward_imaging.segmentation.specification import needs_volumes
 from fedward_protocol.plan import Plan
@@ -72,8 +73,8 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
         raise InputError(str(error)) from error
 
     unused: Counter[str] = Counter()
-    for study in _studies(headers):
-        choice = choose_scans(study, channels)
+    for study in group_studies(group_series(headers)):
+        choice = choose_scans(study, channels, trust_positions=bool(rules and rules.trust_positions))
         for scan in choice.scans:
             first = next(iter(scan.values()))
             case = DicomCase("", _shown(first.slices[0].header.source), None, scan=scan, rules=channels)
@@ -91,7 +92,12 @@ def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
     series = [stack.series.info for case in cases if isinstance(case, DicomCase) for stack in case.scan.values()]
     count = len({info.description for info in series if info.modality == "MR"})
     warning = f"MR series of {count} descriptions are all segmented; choose the model's sequence with --rules"
-    return [warning] if count > 1 else []
+    warnings = [warning] if count > 1 else []
+    if any(info.content != "image" for info in series):
+        warnings.append(
+            "unprocessed radiographs or maps of a CT are segmented; check that the model was trained on such"
+        )
+    return warnings
 
 
 def _read_headers(path: Path) -> tuple[list[Header], list[tuple[str, str]]]:
@@ -116,14 +122,6 @@ def _has_image_files(path: Path, plan: Plan) -> bool:
     if needs_volumes(plan):
         endings -= set(PICTURES) - set(TIFF)
     return bool(endings)
-
-
-def _studies(headers: list[Header]) -> Iterable[list[Series]]:
-    studies = defaultdict(list)
-    for series in group_series(headers):
-        info = series.info
-        studies[info.patient_id, info.study_uid or info.frame_of_reference or info.series_uid].append(series)
-    return studies.values()
 
 
 def _named_after(series: Series) -> Path:

@@ -1,8 +1,9 @@
-"""Predict a DICOM scan, and write its DICOM-SEG."""
+"""Predict a DICOM scan, and write its DICOM-SEG and its RT Structure Set."""
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from importlib.metadata import version
@@ -17,7 +18,9 @@ from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.geometry import Layout
-from fedward_imaging.dicom.seg_writing import Algorithm, write_seg
+from fedward_imaging.dicom.results import Algorithm
+from fedward_imaging.dicom.rtstruct_writing import write_rtstruct
+from fedward_imaging.dicom.seg_writing import write_seg
 from fedward_imaging.importing.channels import read_channels
 from fedward_imaging.io.grids import Grid
 
@@ -31,8 +34,10 @@ def identify(weights: Path) -> Algorithm:
         return Algorithm(version("fedward"), hashlib.file_digest(file, "sha256").hexdigest())
 
 
-def predict_series(predictor: Predictor, case: DicomCase, algorithm: Algorithm, seg: Path) -> Prediction:
-    """Segment a scan, and write the result to `seg` on the slices of its first channel.
+def predict_series(
+    predictor: Predictor, case: DicomCase, algorithm: Algorithm, seg: Path, rtstruct: Path | None = None
+) -> Prediction:
+    """Segment a scan, and write the result to `seg` and `rtstruct` on the slices of its first channel.
 
     Raises:
         DicomError: the series cannot be read.
@@ -43,6 +48,11 @@ def predict_series(predictor: Predictor, case: DicomCase, algorithm: Algorithm, 
     notes: list[str] = []
     if not stack.series.info.study_uid:
         notes.append("the series has no study UID, so a viewer may not connect the DICOM-SEG with it")
+    if rtstruct and stack.series.is_picture:
+        notes.append("a picture without a position gets no RT Structure Set")
+        rtstruct = None
+    if rtstruct and not stack.series.info.frame_of_reference:
+        notes.append("the series has no frame of reference, so a planning system may refuse the RT Structure Set")
     with TemporaryDirectory(prefix=".", dir=seg.parent) as scratch:
         # Through NIfTI files, the network gets what it would get from an imported data set.
         images = {name: Volume(Path(scratch, f"{number}.nii")) for number, name in enumerate(case.scan)}
@@ -52,11 +62,16 @@ def predict_series(predictor: Predictor, case: DicomCase, algorithm: Algorithm, 
         adjust = None if stack.layout.is_regular else partial(_as_on_slices, stack.layout)
         prediction = predictor.predict(Case(case.name, images, None), adjust)
 
-        masks = ((region, prediction.grid.from_ras(mask())) for region, mask in prediction.masks.items())
-        draft = Path(scratch, "seg.dcm")
-        write_seg(draft, stack, masks, algorithm)
-        draft.replace(seg)
+        write_seg(Path(scratch, "seg.dcm"), stack, _masks(prediction), algorithm)
+        if rtstruct:
+            write_rtstruct(Path(scratch, "rtstruct.dcm"), stack, _masks(prediction), algorithm)
+            Path(scratch, "rtstruct.dcm").replace(rtstruct)
+        Path(scratch, "seg.dcm").replace(seg)
     return replace(prediction, warnings=[*dict.fromkeys(notes), *prediction.warnings])
+
+
+def _masks(prediction: Prediction) -> Iterator[tuple[str, NDArray[Any]]]:
+    return ((region, prediction.grid.from_ras(mask())) for region, mask in prediction.masks.items())
 
 
 def _save(path: Path, values: NDArray[Any], grid: Grid) -> None:

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 
 _COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note")
 _SEG = ".seg.dcm"
-_ENDINGS = (".nii.gz", ".png", _SEG)
+_RTSTRUCT = ".rtstruct.dcm"
+_ENDINGS = (".nii.gz", ".png", _SEG, _RTSTRUCT)
 
 
 class Output:
@@ -27,10 +28,11 @@ class Output:
         InputError: a result would replace a scan, or an earlier result without `overwrite`.
     """
 
-    def __init__(self, folder: Path, cases: Sequence[Case], *, overwrite: bool) -> None:
+    def __init__(self, folder: Path, cases: Sequence[Case], *, overwrite: bool, rtstruct: bool = False) -> None:
         if folder.exists() and not folder.is_dir():
             raise InputError(f"--out {folder}: is a file; name a folder")
         self.folder = folder
+        self._has_rtstruct = rtstruct
         self.table = folder / "volumes.csv"
         results = [folder / f"{case.name}{ending}" for case in cases for ending in _ENDINGS]
         self._earlier = [path for path in (*results, self.table) if path.exists()]
@@ -55,6 +57,10 @@ class Output:
     def seg_of(self, case: Case) -> Path:
         """Return the path of a scan's DICOM-SEG."""
         return self.folder / f"{case.name}{_SEG}"
+
+    def rtstruct_of(self, case: Case) -> Path | None:
+        """Return the path of a scan's RT Structure Set, if those are asked for."""
+        return self.folder / f"{case.name}{_RTSTRUCT}" if self._has_rtstruct else None
 
     def add(self, case: Case, prediction: Prediction) -> None:
         """Write a scan's label map and its rows."""

@@ -10,7 +10,7 @@ import math
 import struct
 import zlib
 from collections.abc import Callable
-from functools import cache
+from functools import cache, cached_property
 from typing import Any, BinaryIO
 
 from pydicom import uid
@@ -23,6 +23,7 @@ from pydicom.tag import Tag
 
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
 from fedward_imaging.dicom.files import Source, open_source
+from fedward_imaging.dicom.text import repaired
 
 UNDEFINED_LENGTH = 0xFFFFFFFF
 PIXEL_TAGS = (0x7FE00008, 0x7FE00009, 0x7FE00010)
@@ -38,11 +39,12 @@ _PRIVATE = {
     "PhilipsSUVFactor": (0x70531000, "DS", "PHILIPS PET PRIVATE GROUP"),
     "PhilipsActivityFactor": (0x70531009, "DS", "PHILIPS PET PRIVATE GROUP"),
     "SiemensBValue": (0x0019100C, "IS", "SIEMENS MR HEADER"),
+    "SiemensDecayDateTime": (0x00711022, "DT", "SIEMENS MED PT"),
     "SiemensImagesInMosaic": (0x0019100A, "US", "SIEMENS MR HEADER"),
     "UIHBValue": (0x00651009, "FD", "IMAGE PRIVATE HEADER"),
     "UIHImagesInMosaic": (0x00651050, "DS", "IMAGE PRIVATE HEADER"),
 }
-"""Tag, value representation and creator of the vendors' own attributes."""
+"""Tag, value representation and creator of the vendors' own attributes. The tag is that in block 10."""
 
 
 class Attributes:
@@ -118,13 +120,22 @@ class Attributes:
 
     def _find(self, keyword: str) -> Any:
         tag, _, creator = _entry(keyword)
-        element = self._elements.get(tag)
-        if element is not None and creator:
-            found = self._text(self._elements.get(tag & 0xFFFF0000 | 0x10))
-            # Some anonymisers remove only the creator. Each keyword starts with its vendor.
-            is_vendors = not found and self.text("Manufacturer")[:2].upper() == keyword[:2].upper()
-            return element if found.upper() == creator or is_vendors else None
-        return element
+        if not creator:
+            return self._elements.get(tag)
+        group = tag >> 16
+        # An archive may move a vendor's block to make room for its own.
+        if block := self._private_blocks.get((group, creator)):
+            return self._elements.get(group << 16 | block << 8 | tag & 0xFF)
+        if tag not in self._elements or self._text(self._elements.get(group << 16 | 0x10)):
+            return None
+        # Some anonymisers remove only the creator. Each keyword starts with its vendor.
+        return self._elements[tag] if self.text("Manufacturer")[:2].upper() == keyword[:2].upper() else None
+
+    @cached_property
+    def _private_blocks(self) -> dict[tuple[int, str], int]:
+        """The number of each private block, by its group and creator."""
+        creators = [tag for tag in self._elements if tag & 0x1FF00 == 0x10000 and tag & 0xFF >= 0x10]
+        return {(tag >> 16, self._text(self._elements[tag]).upper()): tag & 0xFF for tag in reversed(creators)}
 
     def _text(self, element: Any) -> str:
         if element is None:
@@ -135,8 +146,8 @@ class Attributes:
                 return value.decode().strip("\0 ")
             value = self.dataset[element.tag].value
         if isinstance(value, MultiValue | list):
-            return "\\".join(map(str, value))
-        return "" if value is None else str(value).strip("\0 ")
+            return repaired("\\".join(map(str, value)))
+        return "" if value is None else repaired(str(value).strip("\0 "))
 
 
 EMPTY = Attributes(Dataset())

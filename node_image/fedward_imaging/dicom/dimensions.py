@@ -47,7 +47,15 @@ def _components(slices: list[Slice]) -> Parts:
 
 
 def _b_values(slices: list[Slice]) -> Parts:
-    return _by(slices, lambda frame: "none" if frame.b_value is None else frame.b_value)
+    stated = {each.frame.b_value for each in slices} - {None}
+
+    def b_value(frame: Frame) -> str | int:
+        if frame.b_value is not None:
+            return frame.b_value
+        # Toshiba and Canon state a b-value only for the weighted images.
+        return 0 if stated and 0 not in stated and "DERIVED" not in frame.image_type else "none"
+
+    return _by(slices, b_value)
 
 
 def _echoes(slices: list[Slice]) -> Parts:

@@ -2,17 +2,27 @@
 
 from __future__ import annotations
 
+import bz2
+import gzip
+import lzma
 import os
 import zipfile
+import zlib
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
 from io import BufferedReader, RawIOBase
 from pathlib import Path
-from typing import BinaryIO, TypeAlias, cast
+from typing import Any, BinaryIO, TypeAlias, cast
 
 from fedward_imaging.dicom.errors import DicomError
 
 _ENDINGS = ("dcm", "dic", "dicom", "ima")
+_COMPRESSORS: dict[bytes, tuple[str, Callable[..., Any]]] = {
+    b"\x1f\x8b": ("gzip", gzip.open),
+    b"BZh": ("bzip2", bz2.open),
+    b"\xfd7zXZ": ("xz", lzma.open),
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +58,7 @@ def is_dicom(source: Source) -> bool:
     """Return whether a file starts like DICOM, with or without the preamble.
 
     Raises:
-        DicomError: it does not, but seems to be what a failed copy has left of a DICOM file.
+        DicomError: it does not, but is a compressed DICOM file, or what a failed copy has left of one.
     """
     if isinstance(source, Path) and not source.is_file():  # opening a pipe would block
         return False
@@ -56,9 +66,22 @@ def is_dicom(source: Source) -> bool:
         start = file.read(132)
     if _starts_like_dicom(start):
         return True
+    if program := _compressor_of_dicom(source, start):
+        raise DicomError(f"a DICOM file is compressed with {program}; unpack it first with `{program} -d`")
     if _is_remnant(Path(str(source)), start):
         raise DicomError("a file is empty, cut short or no DICOM; copy or export it again, or remove it")
     return False
+
+
+def _compressor_of_dicom(source: Source, start: bytes) -> str:
+    for signature, (program, unpack) in _COMPRESSORS.items():
+        if start.startswith(signature):
+            try:
+                with open_source(source) as file, unpack(file) as unpacked:
+                    return program if _starts_like_dicom(unpacked.read(132)) else ""
+            except (OSError, EOFError, zlib.error, lzma.LZMAError):
+                return ""
+    return ""
 
 
 def _is_remnant(path: Path, start: bytes) -> bool:

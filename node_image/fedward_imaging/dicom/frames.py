@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from fedward_imaging.dicom.attributes import Attributes, FunctionalGroups
 from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.ultrasound import pixel_spacing
 
 SCOUT_TYPES = frozenset({"LOCALIZER", "SCOUT", "TOPOGRAM", "SURVIEW", "REF_SURVIEW"})
 
@@ -90,7 +91,7 @@ def read_frame(groups: FunctionalGroups, index: int) -> Frame:
     )
     moment = Moment(
         temporal_position=content.integer("TemporalPositionIndex", "TemporalPositionIdentifier"),
-        acquired=content.text("FrameAcquisitionDateTime") or _acquired(file),
+        acquired=content.text("FrameAcquisitionDateTime") or acquired_at(file),
         acquisition=content.integer("FrameAcquisitionNumber", "AcquisitionNumber"),
         delay=delay or 0,
         instance=file.integer("InstanceNumber"),
@@ -99,7 +100,7 @@ def read_frame(groups: FunctionalGroups, index: int) -> Frame:
         index=index,
         position=groups["PlanePositionSequence"].numbers("ImagePositionPatient"),
         orientation=groups["PlaneOrientationSequence"].numbers("ImageOrientationPatient"),
-        spacing=_spacing(measures) or _spacing(file),
+        spacing=pixel_spacing(file) or _spacing(measures) or _spacing(file),
         thickness=abs(measures.number("SliceThickness") or 0),
         declared_gap=abs(measures.number("SpacingBetweenSlices") or 0),
         slope=slope,
@@ -114,7 +115,8 @@ def read_frame(groups: FunctionalGroups, index: int) -> Frame:
     )
 
 
-def _acquired(file: Attributes) -> str:
+def acquired_at(file: Attributes) -> str:
+    """Return when an image was acquired, as YYYYMMDDHHMMSS with zeros for an unknown date, or ""."""
     if time := file.text("AcquisitionTime"):
         return file.text("AcquisitionDate").zfill(8) + time.replace(":", "")
     return file.text("AcquisitionDateTime")

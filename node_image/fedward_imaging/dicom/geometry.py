@@ -11,6 +11,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.frames import Frame
+from fedward_imaging.dicom.ultrasound import Box
 from fedward_imaging.io.grids import LPS_TO_RAS, Grid, affine_of
 from fedward_imaging.io.image_file import MOST_VOXELS
 
@@ -30,12 +31,14 @@ class Layout:
     Attributes:
         size: columns and rows of a slice.
         corners: (slices, 3): each first pixel, in voxels of the grid. (0, 0, n) unless the stack is tilted or uneven.
+        crop: the part of a single picture that the grid holds.
     """
 
     grid: Grid
     size: tuple[int, int]
     corners: Floats
     notes: tuple[str, ...] = ()
+    crop: Box | None = None
 
     @property
     def is_regular(self) -> bool:
@@ -46,6 +49,8 @@ class Layout:
         """Move labels from the slices (columns, rows, slices) to the grid, by nearest neighbour."""
         if self.is_regular:
             return labels
+        if self.crop:
+            return labels[self.crop.left : self.crop.right, self.crop.top : self.crop.bottom]
         result = np.zeros(self.grid.shape, labels.dtype, order="F")
         for plane, index in enumerate(self._nearest_slices()):
             result[(*self._window(index), plane)] = labels[:, :, index]
@@ -56,6 +61,9 @@ class Layout:
         if self.is_regular:
             return labels
         result = np.zeros((*self.size, len(self.corners)), labels.dtype, order="F")
+        if self.crop:
+            self.to_grid(result)[:] = labels
+            return result
         nearest = self._nearest_slices()
         for index, depth in enumerate(self.corners[:, 2]):
             own = np.flatnonzero(nearest == index)
@@ -103,11 +111,13 @@ def is_even(depths: Floats) -> bool:
     return bool(np.abs(depths - np.linspace(depths[0], depths[-1], len(depths))).max() <= tolerance)
 
 
-def lay_out_radiograph(frame: Frame, size: tuple[int, int]) -> Layout:
-    """Lay out a projection with the axes of a PNG file of the same picture."""
+def lay_out_radiograph(frame: Frame, size: tuple[int, int], crop: Box | None = None) -> Layout:
+    """Lay out a projection or an ultrasound picture with the axes of a PNG file of it."""
     height, width = frame.spacing or (1, 1)
     notes = () if frame.spacing else ("the image has no pixel size, so 1 mm is assumed",)
-    return Layout(Grid((*size, 1), np.diag([width, height, 1.0, 1.0])), size, np.zeros((1, 3)), notes)
+    left, top, right, bottom = crop or (0, 0, *size)
+    grid = Grid((right - left, bottom - top, 1), np.diag([width, height, 1.0, 1.0]))
+    return Layout(grid, size, np.array([[-left, -top, 0]], float), notes, crop)
 
 
 def lay_out(frames: Sequence[Frame], size: tuple[int, int]) -> Layout:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
@@ -23,8 +24,11 @@ from fedward_imaging.dicom.files import Source, is_dicom, open_source, size_of
 from fedward_imaging.dicom.frames import Frame, read_frame
 from fedward_imaging.dicom.pixels import PixelFormat, read_format
 from fedward_imaging.dicom.skimming import Start, skim
+from fedward_imaging.dicom.ultrasound import Box, image_box
 
 Kind: TypeAlias = Literal["image", "seg", "rtstruct", "other"]
+Content: TypeAlias = Literal["image", "raw", "map"]
+"""An image as it is usually seen, a radiograph before its processing, or a CT in another unit than Hounsfield's."""
 
 RADIOGRAPHS = frozenset({"CR", "DX", "DR", "MG", "RG", "PX", "IO"})
 
@@ -35,11 +39,33 @@ _PLAIN_SYNTAXES = (uid.ImplicitVRLittleEndian, uid.ExplicitVRLittleEndian)
 _SKIMMED_BYTES = (1 << 15, 1 << 18)
 """Most headers end within the first; those of Siemens MR within the second."""
 _AFTER_SERIES_UID = 0x0020000F
+_HOUNSFIELD = re.compile(r"|US|UNSPECIFIED|NONE|UNKNOWN|NORMALIZED|\d+|H\.?U\.?|HU[ (].*|HOUN.*|CT.*")
+"""Values of RescaleType that name no other unit."""
+_MAP_TYPES = frozenset(
+    {"MAT_SPECIFIC", "MAT_FRACTIONAL", "MAT_VALUE_BASED", "MAT_MODIFIED", "EFF_ATOMIC_NUM", "ELECTRON_DENSITY"}
+    | {"IODINE", "CBF", "CBV", "RCBF", "RCBV", "MTT", "TTP", "TMAX"}
+)
+_VIEWS = {
+    "CC": ("craniocaudal", "399162004", "R-10242"),
+    "MLO": ("mediolateraloblique", "399368009", "R-10226"),
+    "ML": ("mediolateral", "399260004", "R-10224"),
+    "LM": ("lateromedial", "399352003", "R-10228"),
+    "XCCL": ("craniocaudalexaggeratedlaterally", "399192008", "R-1024A"),
+    "XCCM": ("craniocaudalexaggeratedmedially", "399101009", "R-1024B"),
+    "AP": ("anteroposterior", "399348003", "R-10206"),
+    "PA": ("posteroanterior", "272479007", "R-10214"),
+}
+"""The values of ViewPosition, each with its meaning and its codes in SNOMED CT and SNOMED RT."""
 
 
 @dataclass(frozen=True, slots=True)
 class SeriesInfo:
-    """What the files of a series have in common. Any text but `series_uid` may be empty."""
+    """What the files of a series have in common. Any text but `series_uid` may be empty.
+
+    Attributes:
+        view: such as CC; `view_meaning` is its name in words.
+        created: date and time of a SEG or RTSTRUCT.
+    """
 
     kind: Kind
     patient_id: str
@@ -61,6 +87,11 @@ class SeriesInfo:
     view: str
     image_type: tuple[str, ...]
     burned_in: bool
+    view_meaning: str = ""
+    content: Content = "image"
+    sex: str = ""
+    age: str = ""
+    created: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +102,7 @@ class Header:
         sop_uid: derived from the content if the file has none.
         pixel_offset: where the pixels start, if they are uncompressed and little-endian.
         damage: why the file cannot be used, or "".
+        region: the part of an ultrasound picture that shows the patient.
     """
 
     source: Source
@@ -82,6 +114,12 @@ class Header:
     pixel_offset: int | None = None
     is_mosaic: bool = False
     damage: str = ""
+    region: Box | None = None
+
+    @property
+    def is_ultrasound(self) -> bool:
+        """Whether this is an ultrasound picture or loop, and no part of a volume."""
+        return self.info.modality == "US" and not any(frame.has_position for frame in self.frames)
 
 
 class _Stop:
@@ -161,7 +199,8 @@ def _read(source: Source) -> Header | None:
         pixels.check_length(min(length, size_of(source) - offset))
     frames = tuple(read_frame(groups, index) for index, groups in enumerate(functional_groups(file)))
     is_mosaic = "MOSAIC" in info.image_type or file.integer("SiemensImagesInMosaic", "UIHImagesInMosaic") > 1
-    return Header(source, sop_uid, sop_class, info, pixels, frames, offset if is_plain else None, is_mosaic)
+    pixel_offset = offset if is_plain else None
+    return Header(source, sop_uid, sop_class, info, pixels, frames, pixel_offset, is_mosaic, region=image_box(file))
 
 
 def _sop_class(file: Attributes) -> str:
@@ -187,8 +226,12 @@ def _class_name(sop_class: str) -> str:
 
 
 def _info(file: Attributes, source: Source) -> SeriesInfo:
+    kind = _kind(file)
+    is_drawing = kind in ("seg", "rtstruct")
+    label = (file.text("StructureSetLabel") or file.text("ContentLabel")) if is_drawing else ""
+    view = file.first("ViewCodeSequence")
     info = SeriesInfo(
-        kind=_kind(file),
+        kind=kind,
         patient_id=file.text("PatientID"),
         issuer=file.text("IssuerOfPatientID"),
         patient_name=file.text("PatientName"),
@@ -199,17 +242,44 @@ def _info(file: Attributes, source: Source) -> SeriesInfo:
         series_number=file.text("SeriesNumber"),
         frame_of_reference=file.text("FrameOfReferenceUID"),
         modality=file.text("Modality").upper(),
-        description=file.text("SeriesDescription"),
+        description=file.text("SeriesDescription") or label,
         protocol=file.text("ProtocolName"),
         body_part=file.text("BodyPartExamined"),
         manufacturer=file.text("Manufacturer"),
         contrast_agent=file.text("ContrastBolusAgent") or file.first("ContrastBolusAgentSequence").text("CodeMeaning"),
         laterality=file.text("ImageLaterality") or file.text("Laterality"),
-        view=file.text("ViewPosition"),
+        view=file.text("ViewPosition") or _view_position(view),
         image_type=file.words("ImageType"),
         burned_in=file.text("BurnedInAnnotation") == "YES",
+        view_meaning=view.text("CodeMeaning"),
+        content=_content(file),
+        sex=file.text("PatientSex").upper(),
+        age=file.text("PatientAge").upper(),
+        created=_created(file) if is_drawing else "",
     )
     return _shared(info)
+
+
+def _view_position(view: Attributes) -> str:
+    meaning = view.text("CodeMeaning")
+    names = {re.sub(r"\W", "", meaning.lower()), view.text("CodeValue")}
+    return next((position for position, known in _VIEWS.items() if not names.isdisjoint(known)), meaning)
+
+
+def _content(file: Attributes) -> Content:
+    if file.text("PresentationIntentType") == "FOR PROCESSING" or "For Processing" in _class_name(_sop_class(file)):
+        return "raw"
+    if file.text("Modality") != "CT":
+        return "image"
+    unit = functional_groups(file)[0]["PixelValueTransformationSequence"].text("RescaleType").upper()
+    return "image" if _HOUNSFIELD.fullmatch(unit) and _MAP_TYPES.isdisjoint(file.words("ImageType")) else "map"
+
+
+def _created(file: Attributes) -> str:
+    for event in ("StructureSet", "Content", "InstanceCreation", "Series"):
+        if day := file.text(f"{event}Date"):
+            return day + file.text(f"{event}Time").replace(":", "")
+    return ""
 
 
 @lru_cache(maxsize=64)

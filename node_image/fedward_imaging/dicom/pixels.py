@@ -13,6 +13,7 @@ from pydicom import uid
 from pydicom.dataset import Dataset, FileMetaDataset
 from pydicom.encaps import encapsulate, generate_frames
 from pydicom.pixels.decoders.base import get_decoder
+from pydicom.pixels.processing import apply_color_lut
 from pydicom.pixels.utils import pixel_array
 
 from fedward_imaging.dicom.attributes import PIXEL_TAGS, Attributes, transfer_syntax
@@ -32,7 +33,12 @@ _WRONG_SIZE = "an image has another size than its header states; export the seri
 
 @dataclass(frozen=True, slots=True)
 class PixelFormat:
-    """How a file stores its pixels; `kind` is NumPy's "u", "i" or "f"."""
+    """How a file stores its pixels; `kind` is NumPy's "u", "i" or "f".
+
+    Attributes:
+        is_inverted: its lowest value is white.
+        has_doubtful_polarity: its photometric interpretation and its presentation LUT disagree in that.
+    """
 
     rows: int
     columns: int
@@ -43,6 +49,7 @@ class PixelFormat:
     is_grey: bool
     is_inverted: bool
     has_lookup_table: bool
+    has_doubtful_polarity: bool = False
 
     @property
     def dtype(self) -> np.dtype[Any]:
@@ -75,6 +82,7 @@ class PixelFormat:
 def read_format(file: Attributes, pixel_tag: int = PIXEL_TAGS[-1]) -> PixelFormat:
     """Read the description of a file's pixels."""
     photometric = file.text("PhotometricInterpretation")
+    shape = file.text("PresentationLUTShape")
     integer_kind = "i" if file.integer("PixelRepresentation") else "u"
     return PixelFormat(
         rows=file.integer("Rows"),
@@ -84,8 +92,9 @@ def read_format(file: Attributes, pixel_tag: int = PIXEL_TAGS[-1]) -> PixelForma
         bits_stored=file.integer("BitsStored", "BitsAllocated"),
         kind="f" if pixel_tag in PIXEL_TAGS[:2] else integer_kind,
         is_grey=file.integer("SamplesPerPixel") <= 1 and photometric != "PALETTE COLOR",
-        is_inverted=photometric == "MONOCHROME1",
+        is_inverted=photometric == "MONOCHROME1" or shape == "INVERSE",
         has_lookup_table=bool(file.items("ModalityLUTSequence")),
+        has_doubtful_polarity=(photometric, shape) in (("MONOCHROME1", "IDENTITY"), ("MONOCHROME2", "INVERSE")),
     )
 
 
@@ -124,6 +133,21 @@ class Decoder:
             return self._unpack(index)
         return _stored_bits(pixel_array(self._dataset, index=index, raw=True), self._pixels)
 
+    def colours(self, index: int) -> NDArray[Any]:
+        """Return a colour frame (rows, columns, 3) as red, green and blue; from a palette, with 8 bits."""
+        if self._dataset.PhotometricInterpretation == "PALETTE COLOR":
+            colours = apply_color_lut(self.frame(index), self._dataset)[..., :3]
+            return np.asarray(colours >> 8 if colours.max() > 255 else colours, np.uint8)
+        if self._streams:
+            _check_stream(self._streams[index], self._syntax, self._pixels)
+        if self._syntax not in _GDCM_SYNTAXES:
+            return pixel_array(self._dataset, index=index)
+        image = _bare_image(self._streams[index], self._syntax, self._pixels)
+        image.SamplesPerPixel = 3
+        image.PlanarConfiguration = 0
+        image.PhotometricInterpretation = self._dataset.PhotometricInterpretation
+        return decompress_with_gdcm(image).reshape(self._pixels.rows, self._pixels.columns, 3)
+
     def _unpack(self, index: int) -> NDArray[np.uint8]:
         pixels = self._pixels
         packed = np.frombuffer(self._dataset.PixelData, np.uint8)
@@ -147,24 +171,29 @@ def _stored_bits(values: NDArray[Any], pixels: PixelFormat) -> NDArray[Any]:
 
 
 def _decompress(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> NDArray[Any]:
+    _check_stream(stream, syntax, pixels)
     if syntax in uid.JPEG2000TransferSyntaxes:
         syntax = uid.JPEG2000  # Pillow's decoder also reads the high-throughput variants
-    elif syntax not in (*uid.JPEGTransferSyntaxes, *uid.JPEGLSTransferSyntaxes, uid.RLELossless):
-        raise DicomError(f"the compression {syntax.name} is not supported; export the series uncompressed")
-    if syntax != uid.RLELossless:
-        # Decoders allocate what the stream declares, and fill a short stream with grey.
-        if _declared_size(stream, syntax) != (pixels.rows, pixels.columns):
-            raise DicomError(_WRONG_SIZE)
-        if b"\xff\xd9" not in stream.rstrip(b"\0")[-16:]:
-            raise DicomError(CUT_SHORT)
     image = _bare_image(stream, syntax, pixels)
     if syntax in _GDCM_SYNTAXES:
         return decompress_with_gdcm(image)
     return get_decoder(syntax).as_array(image, raw=True)[0]
 
 
+def _check_stream(stream: bytes, syntax: uid.UID, pixels: PixelFormat) -> None:
+    """Decoders allocate what the stream declares, and fill a short stream with grey."""
+    if syntax == uid.RLELossless:
+        return
+    if syntax not in (*uid.JPEGTransferSyntaxes, *uid.JPEGLSTransferSyntaxes, *uid.JPEG2000TransferSyntaxes):
+        raise DicomError(f"the compression {syntax.name} is not supported; export the series uncompressed")
+    if _declared_size(stream, syntax) != (pixels.rows, pixels.columns):
+        raise DicomError(_WRONG_SIZE)
+    if b"\xff\xd9" not in stream.rstrip(b"\0")[-16:]:
+        raise DicomError(CUT_SHORT)
+
+
 def _declared_size(stream: bytes, syntax: uid.UID) -> tuple[int, ...]:
-    if syntax == uid.JPEG2000:
+    if syntax in uid.JPEG2000TransferSyntaxes:
         right, bottom, left, top = struct.unpack_from(">4I", stream, stream.index(b"\xff\x4f\xff\x51") + 8)
         return bottom - top, right - left
     position = 0

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import TypeAlias
 
 from fedward_imaging.dicom.attributes import Attributes
 from fedward_imaging.dicom.series import Series
 
 UNRELATED, SAME_FRAME_OF_REFERENCE, REFERENCED = range(3)
+
+Images: TypeAlias = frozenset[tuple[str, int]]
+"""The UID and the frame's index of each image."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,17 +29,19 @@ class References:
             return UNRELATED
         if self.sop_uids & series.sop_uids:
             return REFERENCED
-        if series.is_radiograph:  # the others of its series are other views
+        if series.is_picture:  # the others of its series are other views
             return UNRELATED
-        if series.info.series_uid in self.series_uids:
+        if series.series_uids & self.series_uids:
             return REFERENCED
         return SAME_FRAME_OF_REFERENCE if series.info.frame_of_reference in self.frames_of_reference else UNRELATED
 
 
-def images_of(items: Iterable[Attributes]) -> frozenset[tuple[str, int]]:
-    """Return the UID and the frame's index of each referenced image."""
+def images_of(items: Iterable[Attributes]) -> Images:
+    """Return the referenced images."""
     return frozenset(
-        (item.text("ReferencedSOPInstanceUID"), max(item.integer("ReferencedFrameNumber") - 1, 0)) for item in items
+        (item.text("ReferencedSOPInstanceUID"), max(int(number) - 1, 0))
+        for item in items
+        for number in item.numbers("ReferencedFrameNumber") or (1,)
     )
 
 

@@ -1,4 +1,4 @@
-"""Read the contours of an RTSTRUCT, and fill them by the even-odd rule at the centres of pixels."""
+"""Read the contours of an RTSTRUCT, and place them on the planes of a scan."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import numpy as np
 from fedward_imaging.dicom.attributes import Attributes
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
 from fedward_imaging.dicom.geometry import Floats, Layout, group_depths
-from fedward_imaging.dicom.pixels import MOST_PIXELS
+from fedward_imaging.dicom.outlines import fill, joins_centres
 from fedward_imaging.dicom.references import REFERENCED, References, images_of, uids
 from fedward_imaging.dicom.sections import (
     SAME_PLANE_MM,
@@ -23,13 +23,17 @@ from fedward_imaging.dicom.sections import (
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import Affine, affine_of
 
-_CLOSED = ("CLOSED_PLANAR", "CLOSEDPLANAR_XOR", "INTERPOLATED_PLANAR")
+_XOR = "CLOSEDPLANAR_XOR"
+_CLOSED = ("CLOSED_PLANAR", _XOR, "INTERPOLATED_PLANAR")
 _FLAT_MM = 0.25
 _THICKEST_SLICE_MM = 10.5
 
 
 class RtStruct:
-    """An RTSTRUCT file. Regions of the same name are one structure; points, lines and undrawn regions are none."""
+    """An RTSTRUCT file. Regions of the same name are one structure.
+
+    Points and lines are none. Nor is a region without contours, unless a program has looked for it and found nothing.
+    """
 
     def __init__(self, file: Attributes) -> None:
         if "ROIContourSequence" not in file:
@@ -41,12 +45,13 @@ class RtStruct:
         if len({region.integer("ROINumber") for region in regions}) < len(regions):
             raise DicomError("several structures of an RTSTRUCT have the same number; export it again")
         self._regions: dict[str, list[Attributes]] = defaultdict(list)
+        self.is_automatic = {region.text("ROIGenerationAlgorithm") for region in regions} == {"AUTOMATIC"}
         for region in regions:
             number = region.integer("ROINumber")
-            if any(map(_is_closed, self._contours[number])):
+            contours = self._contours[number]
+            if any(map(_is_closed, contours)) or (self.is_automatic and not contours):
                 self._regions[region.text("ROIName") or f"ROI {number}"].append(region)
         self.names = tuple(self._regions)
-        self.is_automatic = {region.text("ROIGenerationAlgorithm") for region in regions} == {"AUTOMATIC"}
 
         frames = file.items("ReferencedFrameOfReferenceSequence")
         series = [
@@ -59,6 +64,7 @@ class RtStruct:
             uids(images, "ReferencedSOPInstanceUID"),
             uids(regions, "ReferencedFrameOfReferenceUID") | uids([file, *frames], "FrameOfReferenceUID"),
         )
+        self._is_of_rt_utils = file.text("ManufacturerModelName") == "rt-utils"
         self._has_several_frames = len(frames) > 1 or len(uids(regions, "ReferencedFrameOfReferenceUID")) > 1
 
     def drawn_on(self, name: str) -> list[frozenset[tuple[str, int]]]:
@@ -68,18 +74,20 @@ class RtStruct:
 
     def draw(self, name: str, stack: Stack) -> Drawing:
         """Fill the contours of a structure."""
-        if stack.series.is_radiograph:
-            raise DicomError("contours cannot be placed on a radiograph; export them as a DICOM-SEG")
+        if stack.series.is_picture:
+            raise DicomError("contours cannot be placed on a picture without a position; export them as a DICOM-SEG")
         frames = uids(self._regions[name], "ReferencedFrameOfReferenceUID")
         if self._has_several_frames and frames - {stack.series.info.frame_of_reference}:
             raise DicomError("a structure lies in another frame of reference than the scan; it needs registration")
+        drawn = list(filter(None, (self._contours[region.integer("ROINumber")] for region in self._regions[name])))
+        if not drawn:
+            return Drawing([])
         sections = []
         notes: tuple[str, ...] = ()
-        for region in self._regions[name]:
-            contours = self._contours[region.integer("ROINumber")]
-            if not all(map(_is_closed, contours)):
-                notes = ("open contours of a structure were left out",)
-            sections += _sections(_polygons(contours), stack.layout)
+        for contours in drawn:
+            own, remarks = self._fill(contours, stack)
+            sections += own
+            notes += remarks
         if not sections:
             raise DicomError("the contours of a structure enclose nothing; draw it again, or leave it out")
 
@@ -95,6 +103,20 @@ class RtStruct:
             notes += ("the contours of a structure skip slices; if it is solid, interpolate it before the export",)
         return Drawing(sections, spacing, is_coarse, notes)
 
+    def _fill(self, contours: list[Attributes], stack: Stack) -> tuple[list[Section], tuple[str, ...]]:
+        """Return the sections of one region, and notes."""
+        polygons = _polygons(contours)
+        notes: tuple[str, ...] = ()
+        if self._is_of_rt_utils and self.references.match(stack.series) == REFERENCED:
+            polygons, notes = _as_rt_utils_meant(polygons, stack.layout)
+        if not all(map(_is_closed, contours)):
+            notes += ("open contours of a structure were left out",)
+        is_xor = any(contour.text("ContourGeometricType").upper() == _XOR for contour in contours)
+        sections, has_crossing = _sections(polygons, stack.layout, is_xor)
+        if has_crossing:
+            notes += ("contours of a structure cross each other, and were joined",)
+        return sections, notes
+
 
 def _is_closed(contour: Attributes) -> bool:
     return contour.text("ContourGeometricType").upper() in _CLOSED
@@ -109,25 +131,78 @@ def _polygons(contours: list[Attributes]) -> list[Floats]:
         # Writers differ in whether they count a repeated first point.
         if rest or count < contour.integer("NumberOfContourPoints") - 1:
             raise DicomError("a contour lacks points; export the RTSTRUCT again, with implicit VR if it is long")
-        if count >= 3:
+        if count:
             polygons[numbers] = np.vstack([np.reshape(numbers, (count, 3)).T, np.ones(count)])
     return list(polygons.values())
 
 
-def _sections(polygons: list[Floats], layout: Layout) -> list[Section]:
+def _as_rt_utils_meant(polygons: list[Floats], layout: Layout) -> tuple[list[Floats], tuple[str, ...]]:
+    """Move the points of rt-utils back to the centres that it traced, as its own reader does, and return notes.
+
+    It exchanges the width and the height of pixels, and early versions round to whole millimetres.
+    """
+    planes = _on_slices(polygons, layout)
+    outlines = [(outline, affine) for found, affine in planes for outline in _in_pixels(found, affine)]
+    if joins_centres([outline for outline, _ in outlines]):
+        return polygons, ()
+    width, height = np.linalg.norm(layout.grid.affine[:3, :2], axis=0)
+    exchange = np.array([width / height, height / width])
+    is_exchanged = joins_centres([outline * exchange for outline, _ in outlines])
+    is_rounded = all(np.array_equal(polygon[:2], np.rint(polygon[:2])) for polygon in polygons)
+    if not is_exchanged and not is_rounded:
+        return polygons, ()
+    moved = [affine[:, :2] @ np.rint(outline * exchange).T + affine[:, 3:] for outline, affine in outlines]
+    note = "rt-utils has misplaced contours on pixels that are not square; they were moved back, so look at them"
+    return moved, () if np.isclose(width, height, rtol=1e-3) else (note,)
+
+
+def _sections(polygons: list[Floats], layout: Layout, is_xor: bool) -> tuple[list[Section], bool]:
+    """Fill a region's contours, and return whether any of them cross."""
+    planes = _on_slices(polygons, layout)
+    is_traced = bool(planes) and all(joins_centres(_in_pixels(found, affine)) for found, affine in planes)
+    if not is_traced:
+        # Without the centres on them, points and lines enclose nothing. A repeat may run the other way.
+        distinct = {frozenset(map(tuple, polygon.T.tolist())): polygon for polygon in polygons if polygon.shape[1] >= 3}
+        if len(distinct) < len(polygons):
+            polygons = list(distinct.values())
+            planes = _on_slices(polygons, layout)
+        if polygons and not planes:
+            planes = _on_own_planes(polygons, layout)
+    sections = []
+    has_crossing = False
+    for found, affine in planes:
+        filled = fill(_in_pixels(found, affine), is_traced=is_traced, is_xor=is_xor)
+        moved = affine.copy()
+        moved[:, 3] = affine @ [*filled.corner, 0, 1]
+        sections.append(Section(filled.pixels, moved))
+        has_crossing = has_crossing or filled.has_crossing
+    return sections, has_crossing
+
+
+def _in_pixels(polygons: list[Floats], affine: Affine) -> list[Floats]:
+    return [np.asarray(np.linalg.solve(affine, polygon)[:2].T, float) for polygon in polygons]
+
+
+def _on_slices(polygons: list[Floats], layout: Layout) -> list[tuple[list[Floats], Affine]]:
+    """Group contours by the slices of the scan; return nothing unless each lies on one."""
     by_slice = defaultdict(list)
     for polygon in polygons:
-        by_slice[slice_at(polygon, layout)].append(polygon)
-    if None not in by_slice:
-        return [_fill(found, slice_affine(layout, index)) for index, found in by_slice.items() if index is not None]
+        index = slice_at(polygon, layout)
+        if index is None:
+            return []
+        by_slice[index].append(polygon)
+    return [(found, slice_affine(layout, index)) for index, found in by_slice.items()]
+
+
+def _on_own_planes(polygons: list[Floats], layout: Layout) -> list[tuple[list[Floats], Affine]]:
     affine = _drawing_plane(polygons, layout)
     depths = np.array([np.linalg.solve(affine, polygon)[2].mean() for polygon in polygons])
-    sections = []
+    planes = []
     for group in group_depths(depths, SAME_PLANE_MM):
         moved = affine.copy()
         moved[:, 3] += depths[group[0]] * affine[:, 2]
-        sections.append(_fill([polygons[index] for index in group], moved))
-    return sections
+        planes.append(([polygons[index] for index in group], moved))
+    return planes
 
 
 def _drawing_plane(polygons: list[Floats], layout: Layout) -> Affine:
@@ -142,30 +217,3 @@ def _drawing_plane(polygons: list[Floats], layout: Layout) -> Affine:
     normal = normal * np.sign(normal[np.abs(normal).argmax()])
     pixel = np.linalg.norm(own[:, :2], axis=0).min() / 3
     return affine_of(np.vstack([np.array(directions) * pixel, normal]), polygons[0][:3, 0])
-
-
-def _fill(polygons: list[Floats], affine: Affine) -> Section:
-    """Mark the pixels that have an odd number of edges to their left, which also cuts out holes."""
-    outlines = [np.round(np.linalg.solve(affine, polygon)[:2].T, 9) for polygon in polygons]
-    starts = np.vstack(outlines)
-    ends = np.vstack([np.roll(outline, -1, axis=0) for outline in outlines])
-    corner = np.floor(starts.min(axis=0))
-    size = np.ceil(starts.max(axis=0)) - corner + 2
-    if max(size.prod(), np.abs(ends - starts).sum()) > MOST_PIXELS:
-        raise DicomError("a contour is far larger than its scan; export the RTSTRUCT again")
-    starts -= corner
-    ends -= corner
-
-    first_rows = np.ceil(np.minimum(starts[:, 1], ends[:, 1])).astype(int)
-    counts = np.ceil(np.maximum(starts[:, 1], ends[:, 1])).astype(int) - first_rows
-    edges = np.repeat(np.arange(len(starts)), counts)  # one entry for each row that an edge crosses
-    earlier = np.cumsum(counts) - counts
-    rows = first_rows[edges] + np.arange(len(edges)) - earlier[edges]
-    across, down = (ends - starts)[edges].T
-    columns = starts[edges, 0] + (rows - starts[edges, 1]) * across / down
-    crossings = np.zeros(size.astype(int), bool)
-    np.logical_xor.at(crossings, (np.ceil(columns - 1e-9).astype(int), rows), True)
-
-    moved = affine.copy()
-    moved[:, 3] = affine @ [*corner, 0, 1]
-    return Section(np.logical_xor.accumulate(crossings, axis=0), moved)

@@ -61,7 +61,7 @@ class Seg:
             pixels = self._marked(index, numbers).T
             if pixels.any() and (affine := self._affine(index, stack)) is not None:
                 sections.append(_cropped(pixels, affine))
-        if stack.series.is_radiograph or not all(frame.has_position for frame in self._frames):
+        if stack.series.is_picture or not all(frame.has_position for frame in self._frames):
             return Drawing(sections)
         declared = self._frames[0].declared_gap or self._frames[0].thickness
         gaps = plane_gaps(depths_of(self._frames))
@@ -97,15 +97,15 @@ class Seg:
         return 1 if is_binary else (self._file.integer("MaximumFractionalValue") or 255) / 2
 
     def _affine(self, index: int, stack: Stack) -> Affine | None:
-        """Place a frame by its position, or else on its source image; None if that is another radiograph."""
+        """Place a frame by its position, or else on its source image; None if that is another picture."""
         frame = self._frames[index]
-        if frame.has_position and frame.spacing and not stack.series.is_radiograph:
+        if frame.has_position and frame.spacing and not stack.series.is_picture:
             steps = axes_of(frame.orientation) * np.array([[frame.spacing[1]], [frame.spacing[0]], [1]])
             return affine_of(steps, np.array(frame.position))
         images = _sources(self._groups[index])
         sources = images_of(images) or {(sop_uid, 0) for sop_uid in self.references.sop_uids}
         found = [at for at, each in enumerate(stack.slices) if (each.header.sop_uid, each.frame.index) in sources]
-        if not found and stack.series.is_radiograph and len(self.references.sop_uids) > 1:
+        if not found and stack.series.is_picture and len(self.references.sop_uids) > 1:
             return None
         is_moved = any(image.text("SpatialLocationsPreserved") in ("NO", "REORIENTED_ONLY") for image in images)
         if len(found) != 1 or is_moved or (self._format.columns, self._format.rows) != stack.layout.size:

@@ -8,8 +8,6 @@ from __future__ import annotations
 import math
 import warnings
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
-from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -21,25 +19,19 @@ from pydicom.tag import Tag
 from pydicom.valuerep import format_number_as_ds
 
 from fedward_imaging.dicom.attributes import Attributes, read_attributes
-from fedward_imaging.dicom.headers import derived_uid
-from fedward_imaging.dicom.series import Slice
+from fedward_imaging.dicom.results import (
+    PURPOSE,
+    files_by_series,
+    frame_of_reference,
+    frame_reference,
+    item,
+    new_series,
+    study_of,
+)
+from fedward_imaging.dicom.results import Algorithm as Algorithm
 from fedward_imaging.dicom.stacks import Stack
 
-_COPIED = (
-    *("PatientName", "PatientID", "PatientBirthDate", "PatientSex"),
-    *("StudyDate", "StudyTime", "AccessionNumber", "ReferringPhysicianName"),
-)
-_COPIED_IF_SET = ("IssuerOfPatientID", "StudyDescription", "BodyPartExamined")
-_IMAGE_CLASSES = {"CT": uid.CTImageStorage, "MR": uid.MRImageStorage, "PT": uid.PositronEmissionTomographyImageStorage}
 _TISSUE = ("85756007", "SCT", "Tissue")
-
-
-@dataclass(frozen=True, slots=True)
-class Algorithm:
-    """What made a segmentation: the version of Fedward, and the weights' SHA-256 in hexadecimal."""
-
-    version: str
-    digest: str
 
 
 class _Bits:
@@ -80,70 +72,42 @@ def write_seg(path: Path, stack: Stack, masks: Iterable[tuple[str, NDArray[np.bo
                 frames.append(_frame(number, index, stack))
 
         source = read_attributes(stack.slices[0].header.source)
-        seg = _item(**_study(source, stack), **_series(algorithm), **_image(source, stack), **_space(source, stack))
+        seg = item(**_study(source, stack), **_series(algorithm), **_image(source, stack), **_space(source, stack))
         seg.SegmentSequence = segments
         seg.SegmentsOverlap = "YES" if overlap else "NO"
         seg.NumberOfFrames = len(frames)
         seg.PerFrameFunctionalGroupsSequence = frames
         seg.add_new("PixelData", "OB", bytes(bits))
-        seg.file_meta = FileMetaDataset(_item(TransferSyntaxUID=uid.ExplicitVRLittleEndian))
+        seg.file_meta = FileMetaDataset(item(TransferSyntaxUID=uid.ExplicitVRLittleEndian))
         seg.save_as(path, enforce_file_format=True)
 
 
-def _item(**attributes: Any) -> Dataset:
-    item = Dataset()
-    for keyword, value in attributes.items():
-        setattr(item, keyword, value)
-    return item
-
-
 def _code(value: str, scheme: str, meaning: str) -> list[Dataset]:
-    return [_item(CodeValue=value, CodingSchemeDesignator=scheme, CodeMeaning=meaning)]
+    return [item(CodeValue=value, CodingSchemeDesignator=scheme, CodeMeaning=meaning)]
 
 
 def _decimals(values: Sequence[float]) -> list[str]:
     return [format_number_as_ds(float(value)) for value in values]
 
 
-def _reference(each: Slice) -> Dataset:
-    header = each.header
-    sop_class = header.sop_class or _IMAGE_CLASSES.get(header.info.modality, uid.SecondaryCaptureImageStorage)
-    return _item(ReferencedSOPClassUID=sop_class, ReferencedSOPInstanceUID=header.sop_uid)
-
-
 def _study(source: Attributes, stack: Stack) -> dict[str, Any]:
-    info = stack.series.info
-    files = {each.header.sop_uid: each for each in stack.slices}
-    images = [_reference(each) for each in files.values()]
-    return {
-        "SpecificCharacterSet": "ISO_IR 192",
-        **{keyword: source.text(keyword) for keyword in (*_COPIED, *filter(source.text, _COPIED_IF_SET))},
-        "StudyID": source.text("StudyID")[:16],
-        "StudyInstanceUID": info.study_uid or derived_uid(f"study {info.series_uid}".encode()),
-        "ReferencedSeriesSequence": [_item(SeriesInstanceUID=info.series_uid, ReferencedInstanceSequence=images)],
-    }
+    series = [
+        item(SeriesInstanceUID=series_uid, ReferencedInstanceSequence=images)
+        for series_uid, images in files_by_series(stack.slices).items()
+    ]
+    body_part = {"BodyPartExamined": part} if (part := source.text("BodyPartExamined")) else {}
+    return study_of(source, stack) | body_part | {"ReferencedSeriesSequence": series}
 
 
 def _series(algorithm: Algorithm) -> dict[str, Any]:
-    now = datetime.now()
-    return {
+    return new_series(algorithm, "Content") | {
         "SOPClassUID": uid.SegmentationStorage,
-        "SOPInstanceUID": uid.generate_uid(None),
-        "SeriesInstanceUID": uid.generate_uid(None),
         "Modality": "SEG",
         "SeriesNumber": 9000,
-        "InstanceNumber": 1,
-        "SeriesDescription": "Automatic segmentation, for research only",
         "ContentLabel": "RESEARCH_ONLY",
-        "ContentDescription": "Automatic segmentation, not for diagnosis or treatment",
+        "ContentDescription": PURPOSE,
         "ContentCreatorName": "",
         "ContentQualification": "RESEARCH",
-        **dict.fromkeys(("SeriesDate", "ContentDate"), f"{now:%Y%m%d}"),
-        **dict.fromkeys(("SeriesTime", "ContentTime"), f"{now:%H%M%S}"),
-        "Manufacturer": "Fedward",
-        "ManufacturerModelName": "fedward predict",
-        "DeviceSerialNumber": algorithm.digest,
-        "SoftwareVersions": algorithm.version,
     }
 
 
@@ -168,7 +132,7 @@ def _space(source: Attributes, stack: Stack) -> dict[str, Any]:
     organization = uid.generate_uid(None)
 
     def dimension(keyword: str, group: str) -> Dataset:
-        return _item(
+        return item(
             DimensionOrganizationUID=organization, DimensionIndexPointer=Tag(keyword), FunctionalGroupPointer=Tag(group)
         )
 
@@ -177,38 +141,37 @@ def _space(source: Attributes, stack: Stack) -> dict[str, Any]:
     dimensions = [dimension("ReferencedSegmentNumber", "SegmentIdentificationSequence")]
     space: dict[str, Any] = {
         "SharedFunctionalGroupsSequence": [shared],
-        "DimensionOrganizationSequence": [_item(DimensionOrganizationUID=organization)],
+        "DimensionOrganizationSequence": [item(DimensionOrganizationUID=organization)],
         "DimensionIndexSequence": dimensions,
     }
-    if stack.series.is_radiograph:
+    if stack.series.is_picture:
         return space | {"PatientOrientation": source.text("PatientOrientation")}
 
     step = _decimals([round(float(np.linalg.norm(stack.grid.affine[:, 2])), 6)])
-    measures = _item(PixelSpacing=_decimals(frame.spacing), SliceThickness=step)
+    measures = item(PixelSpacing=_decimals(frame.spacing), SliceThickness=step)
     if np.all(np.diff(stack.layout.corners[:, 2]) == 1):
         measures.SpacingBetweenSlices = step
     shared.PixelMeasuresSequence = [measures]
-    shared.PlaneOrientationSequence = [_item(ImageOrientationPatient=_decimals(frame.orientation))]
+    shared.PlaneOrientationSequence = [item(ImageOrientationPatient=_decimals(frame.orientation))]
     dimensions.append(dimension("ImagePositionPatient", "PlanePositionSequence"))
-    info = stack.series.info
     return space | {
-        "FrameOfReferenceUID": info.frame_of_reference or derived_uid(f"frame {info.series_uid}".encode()),
+        "FrameOfReferenceUID": frame_of_reference(stack),
         "PositionReferenceIndicator": source.text("PositionReferenceIndicator"),
     }
 
 
 def _segment(number: int, name: str, algorithm: Algorithm) -> Dataset:
-    identification = _item(
+    identification = item(
         AlgorithmFamilyCodeSequence=_code("123110", "DCM", "Artificial Intelligence"),
         AlgorithmName="Fedward",
         AlgorithmVersion=algorithm.digest,
     )
-    return _item(
+    return item(
         SegmentNumber=number,
         SegmentLabel=name[:64],
         SegmentDescription=name,
         SegmentAlgorithmType="AUTOMATIC",
-        SegmentAlgorithmName=f"Fedward model {algorithm.digest[:12]}",
+        SegmentAlgorithmName=algorithm.name,
         SegmentationAlgorithmIdentificationSequence=[identification],
         SegmentedPropertyCategoryCodeSequence=_code(*_TISSUE),
         SegmentedPropertyTypeCodeSequence=_code(*_TISSUE),
@@ -224,19 +187,17 @@ def _colour(number: int) -> list[int]:
 
 def _frame(number: int, index: int, stack: Stack) -> Dataset:
     each = stack.slices[index]
-    image = _reference(each)
-    if each.header.format.frames > 1:
-        image.ReferencedFrameNumber = each.frame.index + 1
+    image = frame_reference(each)
     image.SpatialLocationsPreserved = "YES"
     image.PurposeOfReferenceCodeSequence = _code("121322", "DCM", "Source image for image processing operation")
-    derivation = _item(SourceImageSequence=[image], DerivationCodeSequence=_code("113076", "DCM", "Segmentation"))
-    frame = _item(
+    derivation = item(SourceImageSequence=[image], DerivationCodeSequence=_code("113076", "DCM", "Segmentation"))
+    frame = item(
         DerivationImageSequence=[derivation],
-        SegmentIdentificationSequence=[_item(ReferencedSegmentNumber=number)],
+        SegmentIdentificationSequence=[item(ReferencedSegmentNumber=number)],
     )
-    if stack.series.is_radiograph:
-        frame.FrameContentSequence = [_item(DimensionIndexValues=[number])]
+    if stack.series.is_picture:
+        frame.FrameContentSequence = [item(DimensionIndexValues=[number])]
     else:
-        frame.FrameContentSequence = [_item(DimensionIndexValues=[number, index + 1])]
-        frame.PlanePositionSequence = [_item(ImagePositionPatient=_decimals(each.frame.position))]
+        frame.FrameContentSequence = [item(DimensionIndexValues=[number, index + 1])]
+        frame.PlanePositionSequence = [item(ImagePositionPatient=_decimals(each.frame.position))]
     return frame

@@ -15,6 +15,8 @@ from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.frames import SCOUT_TYPES, Frame
 from fedward_imaging.dicom.headers import RADIOGRAPHS, Header, SeriesInfo
 from fedward_imaging.dicom.pixels import Decoder, read_plain
+from fedward_imaging.dicom.scattered import join_scattered
+from fedward_protocol.datasets.identifiers import loose
 
 _LOCALIZER = re.compile(r"lo[ck]ali[sz]|scout|survey|locator|pilot|(?<![a-z])loc(?![a-z])", re.IGNORECASE)
 _TOPOGRAM = re.compile(r"topo|scout|surview|scano|lo[ck]ali[sz]", re.IGNORECASE)
@@ -31,7 +33,7 @@ class Slice(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """The files of a series. Each SEG, RTSTRUCT and radiograph counts as a series, with its own UID as `key`."""
+    """The files of a series. Each SEG, RTSTRUCT and single picture counts as a series, with its own UID as `key`."""
 
     key: str
     info: SeriesInfo
@@ -56,12 +58,33 @@ class Series:
     @property
     def is_scan(self) -> bool:
         """Whether this is a scan, even a damaged one, and no scout, screenshot, report or label."""
-        if self.info.kind != "image" or self.is_scout:
-            return False
-        if any(header.damage for header in self.headers):
-            return True
+        return not self.why_no_scan
+
+    @property
+    def why_no_scan(self) -> str:
+        """What this is, in the plural; "" for a scan."""
+        modality = self.info.modality or "DICOM"
+        if self.info.kind != "image":
+            return f"{modality} series without images, such as reports, plans and doses"
+        if self.is_scout:
+            return "scouts"
+        if any(header.damage or header.is_mosaic for header in self.headers):
+            return ""
+        if self.headers[0].is_ultrasound:
+            return "" if self.is_picture else "ultrasound loops; export the frames that are needed as single pictures"
         frames = [frame for header in self.headers if header.format.is_grey for frame in header.frames]
-        return any(self.is_radiograph or frame.is_cross_section for frame in frames)
+        if not frames:
+            return f"{modality} series in colour, such as screenshots; only ultrasound is read in colour"
+        if any(self.is_radiograph or frame.is_cross_section for frame in frames):
+            return ""
+        if any(header.format.frames > 1 for header in self.headers):
+            return f"{modality} series whose frames have no position, such as loops and SPECT; convert them to NIfTI"
+        return f"{modality} series of screenshots or other images without a position in the patient"
+
+    @property
+    def is_picture(self) -> bool:
+        """Whether this is one radiograph or ultrasound picture, which has no place in the patient."""
+        return self.is_radiograph or (self.headers[0].is_ultrasound and self.headers[0].format.frames == 1)
 
     @property
     def is_radiograph(self) -> bool:
@@ -73,14 +96,22 @@ class Series:
         """The UIDs of the files."""
         return frozenset(header.sop_uid for header in self.headers)
 
+    @property
+    def series_uids(self) -> frozenset[str]:
+        """Its UID; several if each slice was filed as a series."""
+        return frozenset(header.info.series_uid for header in self.headers)
+
 
 def group_series(headers: Iterable[Header]) -> list[Series]:
     """Group headers and drop further copies of a file. The result does not depend on their order."""
     groups: dict[str, list[Header]] = defaultdict(list)
     for header in headers:
-        stands_alone = header.info.kind in ("seg", "rtstruct") or header.info.modality in RADIOGRAPHS
+        is_flat = header.info.modality in RADIOGRAPHS or header.is_ultrasound
+        stands_alone = header.info.kind in ("seg", "rtstruct") or is_flat
         groups[header.sop_uid if stands_alone else header.info.series_uid].append(header)
-    return [_series(key, groups[key]) for key in sorted(groups)]
+    scans = {key: files for key, files in groups.items() if files[0].info.modality not in RADIOGRAPHS}
+    joined = {key: groups[key] for key in groups.keys() - scans.keys()} | join_scattered(scans)
+    return [_series(key, joined[key]) for key in sorted(joined)]
 
 
 def stored_values(header: Header, indices: Iterable[int]) -> Iterator[NDArray[Any]]:
@@ -88,6 +119,11 @@ def stored_values(header: Header, indices: Iterable[int]) -> Iterator[NDArray[An
     if header.pixel_offset is not None and header.format.bits_allocated > 1:
         return read_plain(header.source, header.pixel_offset, header.format, indices)
     return map(Decoder(read_attributes(header.source, pixels=True), header.format).frame, indices)
+
+
+def stored_colours(header: Header) -> NDArray[Any]:
+    """Return a colour picture (rows, columns, 3) as red, green and blue."""
+    return Decoder(read_attributes(header.source, pixels=True), header.format).colours(0)
 
 
 def _series(key: str, headers: list[Header]) -> Series:
@@ -98,7 +134,7 @@ def _series(key: str, headers: list[Header]) -> Series:
     for header in sorted(headers, key=lambda each: (each.sop_uid, each.pixel_offset is None, str(each.source))):
         if not (header.damage and header.sop_uid in intact):
             # Some anonymisers give all files one UID.
-            distinct.setdefault((header.sop_uid, header.info.patient_id, header.frames), header)
+            distinct.setdefault((header.sop_uid, loose(header.info.patient_id), header.frames), header)
     kept = tuple(distinct.values())
     [(info, _)] = Counter(header.info for header in kept).most_common(1)
     return Series(key, info, kept)

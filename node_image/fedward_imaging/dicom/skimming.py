@@ -1,6 +1,7 @@
 """Find the elements before the pixels of a well-formed little-endian image, quicker than pydicom.
 
-For small slices, pydicom's parser takes as long as compressing the volume. Every other file is left to it.
+With pydicom's parser, converting real series takes 1.1 (MR of 256 × 256) to 2.2 (PET of 30 × 27) times the CPU time.
+Every other file is left to it.
 """
 
 from __future__ import annotations

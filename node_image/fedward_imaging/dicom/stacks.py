@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,35 +12,57 @@ import numpy as np
 from fedward_imaging.dicom.dimensions import DIMENSIONS, Parts, by_position
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.geometry import Layout, lay_out, lay_out_radiograph
+from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.series import Series, Slice, stored_values
 from fedward_imaging.io.grids import Grid
+from fedward_protocol.datasets.identifiers import loose
 
 SELECTORS = tuple(DIMENSIONS)
+DRAWN = "drawn"
+"""As the value of a selector: the volume that has contours."""
+
+Address = tuple[tuple[str, str | float], ...]
+"""The selectors and values that lead to one volume of a series."""
 
 _PLURALS = {"bValue": "b-values", "echo": "echoes", "timePoint": "time points"}
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The slices of one volume in ascending position, or one radiograph; `notes` lists what was corrected."""
+    """The slices of one volume in ascending position, or one picture.
+
+    Attributes:
+        notes: what was corrected.
+        colour: of a colour picture, 0, 1 or 2 to read red, green or blue instead of its brightness.
+    """
 
     series: Series
     slices: tuple[Slice, ...]
     layout: Layout
     notes: tuple[str, ...]
+    colour: int | None = None
 
     @property
     def grid(self) -> Grid:
         """The grid of the volume."""
         return self.layout.grid
 
+    @property
+    def images(self) -> Images:
+        """Its slices, as drawings reference them."""
+        return _images(list(self.slices))
 
-def select_stack(series: Series, select: Mapping[str, str | float] | None = None) -> Stack:
+
+def select_stack(
+    series: Series, select: Mapping[str, str | float] | None = None, *, drawn: Images = frozenset(), crop: bool = True
+) -> Stack:
     """Find the one volume of a series. Pixels are read only to confirm that two files are copies.
 
     Args:
         series: of any kind.
         select: values by the names in `SELECTORS`. Echoes, acquisitions and time points count from 1; -1 is the last.
+        drawn: the images that have contours, for the value `DRAWN`.
+        crop: keep only the image region of an ultrasound picture.
 
     Raises:
         DicomError: there is no volume, more than one, or an incomplete one.
@@ -49,14 +71,14 @@ def select_stack(series: Series, select: Mapping[str, str | float] | None = None
     if unknown := sorted(set(select) - set(SELECTORS)):
         raise DicomError(f"images cannot be selected by {unknown[0]}; use {', '.join(SELECTORS)}")
     slices, notes = _candidates(series)
-    if series.is_radiograph:
-        if len(slices) > 1:
-            raise DicomError("different radiographs have the same UID; export them with distinct UIDs")
-        layout = lay_out_radiograph(slices[0].frame, _size(slices[0]))
-        return Stack(series, tuple(slices), layout, layout.notes)
+    if series.is_picture:
+        return _picture(series, slices, crop)
 
     for name, split in DIMENSIONS.items():
-        if name in select:
+        if str(select.get(name)).lower() == DRAWN:
+            slices, note = _choose_drawn(name, split(slices), drawn)
+            notes += note
+        elif name in select:
             slices = _choose(name, split(slices), select[name])
         elif not _is_time(name, slices) and len(parts := split(slices)) > 1:
             raise DicomError(
@@ -78,7 +100,7 @@ def select_stack(series: Series, select: Mapping[str, str | float] | None = None
 def choices(series: Series) -> dict[str, list[str | float]]:
     """Return the selectors that a series needs, and their values."""
     found: dict[str, list[str | float]] = {}
-    if series.is_radiograph:
+    if series.is_picture:
         return found
     with suppress(DicomError):
         slices, _ = _candidates(series)
@@ -87,6 +109,46 @@ def choices(series: Series) -> dict[str, list[str | float]]:
                 found[name] = list(parts)
                 slices = max(parts.values(), key=len)
     return found
+
+
+def addresses(series: Series) -> dict[tuple[str, int], set[Address]]:
+    """Return the volumes that each image of a series belongs to: one, unless files share a UID."""
+    volumes: dict[Address, list[Slice]] = {(): _candidates(series)[0]}
+    for name, split in DIMENSIONS.items():
+        for address, slices in list(volumes.items()):
+            with suppress(DicomError):  # a part that is incomplete cannot be selected either
+                if not _is_time(name, slices) and len(parts := split(slices)) > 1:
+                    del volumes[address]
+                    volumes |= {(*address, (name, value)): part for value, part in parts.items()}
+    found = defaultdict(set)
+    for address, slices in volumes.items():
+        for image in _images(slices):
+            found[image].add(address)
+    return dict(found)
+
+
+def _picture(series: Series, slices: list[Slice], crop: bool) -> Stack:
+    if len(slices) > 1:
+        raise DicomError("different pictures have the same UID; export them with distinct UIDs")
+    [picture] = slices
+    layout = lay_out_radiograph(picture.frame, _size(picture), picture.header.region if crop else None)
+    return Stack(series, (picture,), layout, layout.notes)
+
+
+def _images(slices: list[Slice]) -> Images:
+    return frozenset((each.header.sop_uid, each.frame.index) for each in slices)
+
+
+def _choose_drawn(name: str, parts: Parts, drawn: Images) -> tuple[list[Slice], tuple[str, ...]]:
+    """Return the part with contours, or else the first, and notes."""
+    found = {value: slices for value, slices in parts.items() if drawn & _images(slices)}
+    if len(found) > 1:
+        raise DicomError(
+            f"labels are drawn on several volumes of the series; select one in the rules with {name}: {_listed(found)}"
+        )
+    is_guessed = not found and len(parts) > 1
+    notes = (f"no contours refer to a volume of the series, so its first {name} is read",) if is_guessed else ()
+    return next(iter((found or parts).values())), notes
 
 
 def _is_time(name: str, slices: list[Slice]) -> bool:
@@ -104,6 +166,8 @@ def _choose(name: str, parts: Parts, wanted: str | float) -> list[Slice]:
         wanted = str(wanted).lower()
     if wanted == -1:
         wanted = max((value for value in parts if not isinstance(value, str)), default=-1)
+    if wanted == "none" and 0 in parts and all(each.frame.b_value is None for each in parts[0]):
+        wanted = 0
     if wanted not in parts:
         shown = str(wanted).removesuffix(".0")
         raise DicomError(f"the series has no {name} {shown}, only {_listed(parts)}; correct the rules")
@@ -119,9 +183,13 @@ def _candidates(series: Series) -> tuple[list[Slice], tuple[str, ...]]:
     """Return the slices without scouts, screenshots and copies, and notes."""
     _check_files(series)
     everything = [Slice(header, frame) for header in series.headers for frame in header.frames]
+    if series.headers[0].is_ultrasound:
+        if not series.is_picture:
+            raise DicomError("the file is an ultrasound loop; export the frames that are needed as single pictures")
+        return everything, ()
     slices = [each for each in everything if each.header.format.is_grey]
     if not slices:
-        raise DicomError("the images are in colour, like screenshots; only grey CT, MR, PET and radiographs are read")
+        raise DicomError("the images are in colour, like screenshots; only ultrasound is read in colour")
     if series.is_radiograph:
         return slices, ()
     slices = [each for each in slices if each.frame.is_cross_section]
@@ -134,7 +202,11 @@ def _candidates(series: Series) -> tuple[list[Slice], tuple[str, ...]]:
         raise DicomError("a multi-frame file lacks the position of each frame; export the series as single slices")
     slices = _without_strays(slices)
     left_out = len(everything) - len(slices)
-    notes = (f"scouts or other images outside the stack were left out: {left_out}",) if left_out else ()
+    notes: tuple[str, ...] = (
+        (f"scouts or other images outside the stack were left out: {left_out}",) if left_out else ()
+    )
+    if len(series.series_uids) > 1:
+        notes += ("each slice was filed as a series of its own; they were joined by their positions",)
     return _without_copies(slices), notes
 
 
@@ -148,7 +220,7 @@ def _check_files(series: Series) -> None:
             raise DicomError(header.damage)
         if header.is_mosaic:
             raise DicomError("each image is a mosaic of slices; export single slices, or convert it with dcm2niix")
-    if len({header.info.patient_id for header in series.headers}) > 1:
+    if len({loose(header.info.patient_id) for header in series.headers}) > 1:
         raise DicomError("images of several patients have the same series UID; export them with distinct UIDs")
 
 
@@ -212,5 +284,7 @@ def _check_one_stack(slices: list[Slice]) -> None:
     if not all(_fits(each, slices[0]) for each in slices):
         raise DicomError("the slices differ in orientation, size or pixel spacing; export each stack as its own series")
     frames_of_reference = {each.header.info.frame_of_reference for each in slices} - {""}
-    if 1 < len(frames_of_reference) < len(slices):  # one for each slice is the work of an anonymiser
+    # One for each slice, or for each slice's own series, is the work of an anonymiser.
+    series_uids = {each.header.info.series_uid for each in slices}
+    if len(frames_of_reference) not in (0, 1, len(slices), len(series_uids)):
         raise DicomError("the slices lie in several frames of reference; export each scan as its own series")

@@ -9,6 +9,7 @@ from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.headers import Header
 from fedward_imaging.dicom.interpolation import is_same_grid, regrid
+from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.references import References as References
 from fedward_imaging.dicom.rtstruct import RtStruct
 from fedward_imaging.dicom.sections import lies_beyond, paint
@@ -33,6 +34,11 @@ class Structures:
         self.is_automatic = file.is_automatic
         self.notes: set[str] = set()
 
+    def drawn_on(self, name: str) -> frozenset[Images]:
+        """Return the source images of each contour or frame of a structure."""
+        with parsing():
+            return frozenset(self._file.drawn_on(name))
+
     def mask(self, name: str, stack: Stack, grid: Grid | None = None) -> NDArray[np.bool_]:
         """Return a structure (X, Y, Z).
 
@@ -47,7 +53,10 @@ class Structures:
         with parsing():
             self._check_volume(name, stack)
             drawing = self._file.draw(name, stack)
-            mask = stack.layout.to_grid(paint(drawing, stack.layout))
+            painted = paint(drawing, stack.layout)
+            mask = stack.layout.to_grid(painted)
+            if stack.layout.crop and np.count_nonzero(mask) < np.count_nonzero(painted):
+                raise DicomError("a structure reaches beyond the image region; set crop: false for its channel")
             if grid is not None and not is_same_grid(stack.grid, grid):
                 mask = regrid(mask, stack.grid, grid)
         self.notes.update(drawing.notes)
@@ -74,8 +83,7 @@ class Structures:
         distinct = set(map(min, sources))
         if len({positions[image] for image in distinct}) < len(distinct):
             raise DicomError("a structure is drawn on several volumes of its series; export each under its own name")
-        selected = {(each.header.sop_uid, each.frame.index) for each in stack.slices}
-        if sources and all(map(selected.isdisjoint, sources)):
+        if sources and all(map(stack.images.isdisjoint, sources)):
             self.notes.add("a structure was drawn on another volume of its series than the selected one")
 
 

@@ -14,12 +14,17 @@ from fedward_imaging.dicom.attributes import read_attributes
 from fedward_imaging.dicom.errors import DicomError, parsing
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.dicom.interpolation import inside, is_same_grid, regrid, straighten
-from fedward_imaging.dicom.pet import stored_unit, suv_factor
-from fedward_imaging.dicom.series import Slice, stored_values
+from fedward_imaging.dicom.pet import decay_reference, is_uncorrected, stored_unit, suv_factor
+from fedward_imaging.dicom.series import Slice, stored_colours, stored_values
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import Grid
+from fedward_imaging.io.image_file import LUMA
 
 _AIR = -1024
+_GREY_RANGE = 32
+"""Compression and tinted maps make the colours of a grey pixel differ by as much."""
+_MARKS_SHARE = 0.005
+"""Coloured callipers and logos cover as much of a grey picture."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,13 +50,17 @@ def read_volume(stack: Stack, *, suv: bool = True) -> Volume:
         DicomError: a file is damaged, or a PET cannot be converted although `suv` is set.
     """
     with parsing():
-        unit, factor, notes = _unit(stack, suv)
+        if not stack.slices[0].header.format.is_grey:
+            return _read_colour_picture(stack)
+        unit, factors, notes = _unit(stack, suv)
         values: NDArray[Any] = np.zeros((*stack.layout.size, len(stack.slices)), np.int16, order="F")
         for index, stored in _decode(stack):
-            image = _physical(stored, stack.slices[index], factor)
+            image = _physical(stored, stack.slices[index], factors[index])
             values = _widened(values, image)
             values[:, :, index] = image.T
-        if not stack.layout.is_regular:
+        if stack.layout.crop:
+            values = stack.layout.to_grid(values)
+        elif not stack.layout.is_regular:
             values = straighten(values, stack.layout, _background(values, unit))
     return Volume(values, stack.grid, unit, stack.notes + notes)
 
@@ -74,27 +83,50 @@ def resample(volume: Volume, grid: Grid) -> Volume:
     return Volume(values, grid, volume.unit, volume.notes + notes)
 
 
+def _read_colour_picture(stack: Stack) -> Volume:
+    colours = stack.layout.to_grid(stored_colours(stack.slices[0].header).swapaxes(0, 1))
+    notes = stack.notes
+    if stack.colour is not None:
+        values = colours[..., stack.colour]
+    else:
+        values = np.rint(colours @ LUMA)
+        if np.mean(np.ptp(colours, axis=-1) > _GREY_RANGE) > _MARKS_SHARE:
+            notes += ("a colour picture is read as grey; to keep colours, name the channels red, green and blue",)
+    stored_type = np.int16 if colours.itemsize == 1 else np.uint16
+    return Volume(np.asfortranarray(values[..., None], stored_type), stack.grid, "", notes)
+
+
 def _background(values: NDArray[Any], unit: str) -> float:
     return max(float(values.min()), _AIR) if unit == "HU" else 0
 
 
-def _unit(stack: Stack, suv: bool) -> tuple[str, float, tuple[str, ...]]:
-    """Return the unit, the factor from rescaled values to it, and notes."""
-    modality = stack.series.info.modality
-    if modality != "PT":
-        return "HU" if modality == "CT" else "", 1, ()
+def _unit(stack: Stack, suv: bool) -> tuple[str, list[float], tuple[str, ...]]:
+    """Return the unit, each slice's factor from rescaled values to it, and notes."""
+    info = stack.series.info
+    count = len(stack.slices)
+    ones = [1.0] * count
+    if info.modality == "CT":
+        return "HU" if info.content == "image" else "", ones, ()
+    if info.modality != "PT":
+        is_doubtful = stack.slices[0].header.format.has_doubtful_polarity
+        note = "the header both asks and declines to invert the image; it was inverted, so look at it"
+        return "", ones, (note,) if is_doubtful else ()
     first = read_attributes(stack.slices[0].header.source)
     declared = first.integer("NumberOfSlices")
-    count = len(stack.slices)
     notes = (f"the series has {count} of the {declared} slices that it declares",) if count < declared else ()
     if not suv:
-        return stored_unit(first), 1, notes
+        return stored_unit(first), ones, notes
     acquired = [frame.moment.acquired for header in stack.series.headers for frame in header.frames]
-    factor = suv_factor(first, acquired)
+    if is_uncorrected(first):
+        files = {source: read_attributes(source) for source in {each.header.source for each in stack.slices}}
+        return "SUVbw", [suv_factor(files[each.header.source], acquired) for each in stack.slices], notes
     last = read_attributes(stack.slices[-1].header.source)
-    if not np.isclose(suv_factor(last, acquired), factor, rtol=0.01, atol=0):
+    reference = decay_reference([first, last], acquired)
+    factor = suv_factor(first, acquired, reference)
+    of_last = suv_factor(last, acquired, decay_reference([last, first], acquired))
+    if not np.isclose(of_last, factor, rtol=0.01, atol=0):
         raise DicomError("the slices of the PET differ in unit, dose or start time; export each scan as its own series")
-    return "SUVbw", factor, notes
+    return "SUVbw", [factor] * count, notes + reference.notes
 
 
 def _decode(stack: Stack) -> Iterator[tuple[int, NDArray[Any]]]:

@@ -2,26 +2,41 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
+from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.references import REFERENCED
+from fedward_imaging.dicom.references import REFERENCED, Images
 from fedward_imaging.dicom.series import Series
-from fedward_imaging.dicom.stacks import Stack, select_stack
+from fedward_imaging.dicom.stacks import DRAWN, Stack, choices, select_stack
+from fedward_imaging.dicom.text import is_garbled
 from fedward_imaging.importing.catalogue import Drawing, Study
-from fedward_imaging.importing.channels import Choice, Scan, choose_scans
+from fedward_imaging.importing.channels import Choice, Scan, choose_scans, share_positions
+from fedward_imaging.importing.placement import place, sources_of
 from fedward_imaging.importing.report import Report
-from fedward_imaging.importing.rules import Rules, plain
+from fedward_imaging.importing.rules import Rules, matches, plain
 
 
 @dataclass(frozen=True, slots=True)
 class Layer:
-    """A drawing on a case, the images that it was drawn on, and whether it references one of the case's series."""
+    """A drawing on a case, the images that it was drawn on, and whether it references one of the case's series.
+
+    Attributes:
+        only: the drawing's structures that lie on these images, if not all.
+    """
 
     drawing: Drawing
     stack: Stack
     is_direct: bool
+    only: tuple[str, ...] | None = None
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return self.drawing.names if self.only is None else self.only
 
 
 Parts = dict[str, list[tuple[Layer, list[str]]]]
@@ -30,11 +45,19 @@ Parts = dict[str, list[tuple[Layer, list[str]]]]
 
 @dataclass(slots=True)
 class Case:
-    """A scan and its drawings. With `may_lack_drawing`, its study may have one that cannot be used."""
+    """A scan and its drawings.
+
+    Attributes:
+        may_lack_drawing: its study may have one that cannot be used.
+        doubts: for structures of its drawings that may lie on other images, the cause and the remedy.
+        elsewhere: structures on series that show the same place, and that no case has.
+    """
 
     scan: Scan
     layers: list[Layer] = field(default_factory=list)
     may_lack_drawing: bool = False
+    doubts: dict[str, str] = field(default_factory=dict)
+    elsewhere: set[str] = field(default_factory=set)
 
     @property
     def first(self) -> Stack:
@@ -42,7 +65,11 @@ class Case:
 
     @property
     def structures(self) -> set[str]:
-        return {name for layer in self.layers for name in layer.drawing.names}
+        return self.placed | self.doubts.keys()
+
+    @property
+    def placed(self) -> set[str]:
+        return {name for layer in self.layers for name in layer.names}
 
 
 def series_place(series: Series) -> str:
@@ -71,7 +98,10 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
         drawings.append(drawing)
         series, is_referenced = drawn_series(drawing, study)
         drawn.update(each.key for each in series if is_referenced)
-    choice = choose_scans(study.series, rules.channels, drawn)
+    images = _labelled_images(drawings, rules) if _selects_drawn(rules) else frozenset()
+    choice = choose_scans(
+        study.series, rules.channels, drawn, drawn_images=images, trust_positions=rules.trust_positions
+    )
     for each, reason in choice.failed:
         report.problems.add(series_place(each), reason)
     for each, reason in choice.unused:
@@ -80,7 +110,7 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
     for drawing in drawings:
         try:
             if not _attach(drawing, cases, study, choice, rules):
-                report.unused.add(drawing.place, "drawings on series that are not imported; see the rule drawnOn")
+                report.unused.add(drawing.place, _leave_out(drawing, cases, study, choice, rules))
         except DicomError as error:
             report.problems.add(drawing.place, str(error))
             for case in cases:
@@ -97,20 +127,20 @@ def label_parts(case: Case, rules: Rules) -> Parts:
     parts: Parts = defaultdict(list)
     for layer in case.layers:
         names = defaultdict(list)
-        for name in layer.drawing.names:
+        for name in layer.names:
             names[rules.label_of(name)].append(name)
         for label, own in names.items():
             if label is not None:
                 parts[label].append((layer, own))
+    for name, doubt in sorted(case.doubts.items()):
+        if name not in case.placed and rules.label_of(name):
+            raise DicomError(doubt)
     if not parts:
         return {}
-    missing = [label for label in rules.labels or () if label not in parts]
-    if needed := [label for label in missing if not rules.is_optional(label)]:
-        raise lacks(needed)
-    if missing and case.may_lack_drawing:
-        raise DicomError(f"{', '.join(missing)} may be in a file that cannot be used; correct or remove that file")
+    _check_legible(case, rules)
+    _check_missing([label for label in rules.labels or () if label not in parts], case, rules)
     _check_numbered(case, rules)
-    return {label: _preferred(parts[label], rules) for label in rules.labels or () if label in parts}
+    return {label: _preferred(parts[label], case, rules) for label in rules.labels or () if label in parts}
 
 
 def lacks(labels: list[str]) -> DicomError:
@@ -119,6 +149,21 @@ def lacks(labels: list[str]) -> DicomError:
         f"nothing is drawn for {', '.join(labels[:5])}; add the structure's name to the rules, or list the label "
         "under optional if such scans do not show it"
     )
+
+
+def differ(label: str, versions: Sequence[tuple[Layer, list[str]]], case: Case) -> DicomError:
+    """Return the error for drawings that differ, with the rules that can choose among these very ones."""
+    layers = [layer for layer, _ in versions]
+    if len(case.first.series.series_uids) > 1 and len({layer.drawing.references for layer in layers}) > 1:
+        return DicomError(f"the slices have drawings of their own for {label}; in the rules, set repeated: union")
+    channels = [name for name, stack in case.scan.items() if any(layer.stack is stack for layer in layers)]
+    remedies = [f"prefer: {channels[0]} to take the one drawn on it"] if len(channels) > 1 else []
+    if len({_age(layer.drawing) for layer in layers}) > 1:
+        remedies.append("repeated: last to take the newest")
+    if len({plain(layer.drawing.header.info.description) for layer in layers}) > 1:
+        remedies.append("drawings: {description: ...} to take one by its name")
+    remedies.append("repeated: union to join them")
+    return DicomError(f"several drawings differ in {label}; in the rules, set {', or '.join(remedies)}")
 
 
 def without_number(structure: str) -> str:
@@ -136,34 +181,148 @@ def _check_numbered(case: Case, rules: Rules) -> None:
             raise DicomError(f'"{name}" may be a part of {similar}; in the rules, list it under that label or omit')
 
 
-def _preferred(versions: list[tuple[Layer, list[str]]], rules: Rules) -> list[tuple[Layer, list[str]]]:
-    """Prefer a person's drawing to a program's, then one on the case's own series."""
+def _check_missing(missing: list[str], case: Case, rules: Rules) -> None:
+    """Refuse a case that lacks labels, unless they are optional and can be nowhere else."""
+    if other := sorted(name for name in case.elsewhere if rules.label_of(name) in missing):
+        raise DicomError(
+            f'"{other[0]}" was drawn on another series than the imported one; if nothing moves between them, set '
+            "drawnOn: frameOfReference, otherwise choose that series in the channel's rule"
+        )
+    if needed := [label for label in missing if not rules.is_optional(label)]:
+        raise lacks(needed)
+    if missing and case.may_lack_drawing:
+        raise DicomError(f"{', '.join(missing)} may be in a file that cannot be used; correct or remove that file")
+
+
+def _check_legible(case: Case, rules: Rules) -> None:
+    """Refuse a case with a structure that may be a label whose name was decoded with the wrong character set."""
+    listed = {_skeleton(name) for names in (rules.labels or {}).values() for name in names}
+    for name in sorted(case.structures):
+        skeleton = _skeleton(name)
+        resembles_label = "?" in skeleton and len(skeleton.replace("?", "")) > 2 and skeleton in listed
+        if (is_garbled(name) or resembles_label) and not rules.label_of(name) and not rules.omits(name):
+            raise DicomError(
+                f'the name "{name}" seems to be in another character set than its file declares; in the rules, list '
+                "it under its label or omit, with * for what is unreadable"
+            )
+
+
+def _skeleton(name: str) -> str:
+    """Return what remains of a name in every character set."""
+    return plain(re.sub(r"[^ ->@-~]+", "?", name))
+
+
+def _preferred(versions: list[tuple[Layer, list[str]]], case: Case, rules: Rules) -> list[tuple[Layer, list[str]]]:
+    """Prefer a person's drawing to a program's, then one on the case's own series, then what the rules prefer."""
     if rules.repeated == "union":
         return versions
-    ranks = [(not layer.drawing.is_automatic, layer.is_direct) for layer, _ in versions]
-    return [version for version, rank in zip(versions, ranks, strict=True) if rank == max(ranks)]
+    stacks = [stack for name, stack in case.scan.items() if plain_channel(name) == plain_channel(rules.prefer or "")]
+    ranks = [
+        (not layer.drawing.is_automatic, layer.is_direct, any(layer.stack is stack for stack in stacks))
+        for layer, _ in versions
+    ]
+    versions = [version for version, rank in zip(versions, ranks, strict=True) if rank == max(ranks)]
+    if rules.repeated == "skip":
+        return versions
+    ages = [_age(layer.drawing) for layer, _ in versions]
+    wanted = min(ages) if rules.repeated == "first" else max(ages)
+    return [version for version, age in zip(versions, ages, strict=True) if age == wanted]
+
+
+def _age(drawing: Drawing) -> tuple[str, str]:
+    """Return what sorts drawings from the oldest to the newest."""
+    info = drawing.header.info
+    return info.created, info.series_number.zfill(12)
+
+
+def _selects_drawn(rules: Rules) -> bool:
+    return any(str(value).lower() == DRAWN for rule in rules.channels.values() for value in rule.select.values())
+
+
+def _labelled_images(drawings: Sequence[Drawing], rules: Rules) -> Images:
+    """Return the images on which labels were drawn; before there are labels, any structure that is not omitted."""
+    patterns = [pattern for names in (rules.labels or {"any": ("*",)}).values() for pattern in names]
+    images: set[tuple[str, int]] = set()
+    for drawing in drawings:
+        for name in drawing.names:
+            if matches(patterns, name) and not rules.omits(name):
+                with suppress(DicomError):  # reported when the drawing is placed
+                    images.update(*sources_of(drawing)[name])
+    return frozenset(images)
+
+
+def _sources(drawing: Drawing, study: Study, rules: Rules) -> tuple[list[Series], bool]:
+    """Return the scans that a drawing may belong to, and whether it references them.
+
+    Raises:
+        DicomError: there is none.
+    """
+    series, is_referenced = drawn_series(drawing, study)
+    if drawing.references is None:
+        raise DicomError(drawing.damage)
+    for each in study.series if not is_referenced else ():
+        if drawing.references.match(each) == REFERENCED:
+            raise DicomError(f"a drawing lies on images that are left out: {each.why_no_scan}")
+    volumes = [each for each in study.series if each.is_scan and not each.is_picture]
+    if not series and volumes and rules.trust_positions:
+        return volumes, False
+    if not series:
+        trust = "; if they have new UIDs, set trustPositions: true" if volumes else ""
+        raise DicomError(f"the images of a drawing are not in the source; export them with it{trust}")
+    return series, is_referenced
+
+
+def _are_registered(case: Case, series: Series, rules: Rules) -> bool:
+    is_trusted = rules.trust_positions and not series.is_picture and not case.first.series.is_picture
+    return is_trusted or share_positions(case.first.series, series)
 
 
 def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: Choice, rules: Rules) -> bool:
     """Add a drawing to the cases that it belongs to, and return whether there is one."""
-    series, is_referenced = drawn_series(drawing, study)
-    if not series:
-        raise DicomError(drawing.damage or "the images of a drawing are not in the source; export them with it")
+    series, is_referenced = _sources(drawing, study, rules)
     keys = {each.key for each in series}
-    placed = []
-    for case in cases:
-        frame = case.first.series.info.frame_of_reference
-        own = [stack for stack in case.scan.values() if stack.series.key in keys]
-        if own:
-            placed.append((case, Layer(drawing, own[0], is_referenced)))
-        elif rules.drawn_on == "frameOfReference" and frame and frame == series[0].info.frame_of_reference:
-            placed.append((case, Layer(drawing, select_stack(series[0]), is_direct=False)))
-    rivals = len(placed) + sum(each.key in keys for each, _ in choice.failed)
-    if placed and rivals > 1 and not is_referenced and rules.drawn_on == "series":
+    by_position = rules.drawn_on == "frameOfReference"
+    owners = [case for case in cases if any(stack.series.key in keys for stack in case.scan.values())]
+    rivals = len(owners) + sum(each.key in keys for each, _ in choice.failed)
+    if owners and rivals > 1 and not is_referenced and not by_position:
         raise DicomError(
             "a drawing references no series of the source, and several share its frame of reference; narrow the "
             "channel's rule to one of them, or set drawnOn: frameOfReference to label all"
         )
-    for case, layer in placed:
-        case.layers.append(layer)
-    return bool(placed)
+    placements = []
+    for case in owners:
+        stacks = [stack for stack in case.scan.values() if stack.series.key in keys]
+        own = {stack.series.key for stack in stacks}
+        others = [each for each in series if is_referenced and each.key not in own]
+        placement = place(drawing, stacks, others, has_rivals=len(owners) > 1, by_position=by_position)
+        for stack, names in zip(stacks, placement.names, strict=True):
+            case.layers.append(Layer(drawing, stack, is_referenced, tuple(names)))
+        case.doubts |= placement.doubts
+        placements.append(placement)
+    taken = {name for placement in placements for names in placement.names for name in names}
+    for case, placement in zip(owners, placements, strict=True):
+        case.elsewhere |= placement.elsewhere - taken
+    neighbours = [case for case in cases if by_position and all(case is not owner for owner in owners)]
+    neighbours = [case for case in neighbours if _are_registered(case, series[0], rules)]
+    for case in neighbours:
+        case.layers.append(Layer(drawing, _drawn_stack(drawing, series[0], rules), is_direct=False))
+    return bool(owners or neighbours)
+
+
+def _drawn_stack(drawing: Drawing, series: Series, rules: Rules) -> Stack:
+    """Return the volume of a series that is no channel, so that no rule selects one."""
+    selectors = dict.fromkeys(choices(series), DRAWN)
+    return select_stack(series, selectors, drawn=_labelled_images([drawing], rules) if selectors else frozenset())
+
+
+def _leave_out(drawing: Drawing, cases: list[Case], study: Study, choice: Choice, rules: Rules) -> str:
+    """Return why a drawing is in no case, and keep its structures from being background in those at its place."""
+    series, _ = _sources(drawing, study, rules)
+    neighbours = [case for case in cases if _are_registered(case, series[0], rules)]
+    for case in neighbours:
+        case.elsewhere.update(drawing.names)
+    if any(each.key == failed.key for each in series for failed, _ in choice.failed):
+        return "drawings on series that cannot be used"
+    if neighbours:
+        return "drawings on series that are not imported; drawnOn: frameOfReference places them on those that are"
+    return "drawings on series that are not imported"

@@ -10,6 +10,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import islice
 from pathlib import PurePath
 from typing import Any
@@ -17,21 +18,25 @@ from typing import Any
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source, open_source
 from fedward_imaging.dicom.headers import Header, SeriesInfo, read_header
+from fedward_imaging.dicom.scattered import join_scattered
 from fedward_imaging.dicom.series import Series, group_series
 from fedward_imaging.dicom.structures import References, read_structures
 from fedward_imaging.importing.report import Progress, Report
+from fedward_imaging.importing.studies import are_one_volume, complement_each_other, kind_key, sitting_key, study_key
 from fedward_imaging.importing.workers import CRASHED, Workers
+from fedward_protocol.datasets.identifiers import loose
 
 _BATCH = 100
 _TABLES = """
 CREATE TABLE batches (sources);
-CREATE TABLE images (study, patient, series, frame, folder, headers);
+CREATE TABLE images (study, patient, series, frame, sitting, kind, folder, files, headers);
 CREATE TABLE found (digest PRIMARY KEY, drawing);
 CREATE TABLE drawings (study, digest);
 CREATE INDEX by_study ON images (study);
 CREATE INDEX by_series ON images (series);
 CREATE INDEX by_folder ON images (folder);
 CREATE INDEX by_frame ON images (frame);
+CREATE INDEX by_sitting ON images (sitting);
 CREATE INDEX drawings_by_study ON drawings (study);
 """
 
@@ -65,7 +70,7 @@ class Study:
 class _Batch:
     """What some files turned out to be."""
 
-    images: list[tuple[str, str, str, str, bytes, bytes]] = field(default_factory=list)
+    images: list[tuple[str | bytes | int, ...]] = field(default_factory=list)
     drawings: list[Drawing] = field(default_factory=list)
     damaged: list[tuple[str, str]] = field(default_factory=list)
     others: int = 0
@@ -78,6 +83,7 @@ class Catalogue:
         self._database = sqlite3.connect("")  # its file has no name, and ends with the process
         self._database.executescript(_TABLES)
         self._damaged_folders: set[PurePath] = set()
+        self._joined: dict[str, str] = {}
 
     def close(self) -> None:
         self._database.close()
@@ -101,6 +107,9 @@ class Catalogue:
             progress("reading headers", count)
         for files, batch in workers.map(_read_batch, suspects):
             self._add(batch or _Batch(damaged=[(str(files[0]), CRASHED)]), report)
+        self._join_parts_of_series()
+        self._join_single_slices()
+        self._join_sittings()
         for drawing in map(_unpack, self._column("SELECT drawing FROM found")):
             study = self._study_of(drawing)
             self._database.execute("INSERT INTO drawings VALUES (?, ?)", [study, drawing.digest])
@@ -119,6 +128,51 @@ class Catalogue:
             drawings = list(map(_unpack, self._column(query, study)))
             yield Study(group_series(headers), drawings, study in near_damage)
 
+    def _join_parts_of_series(self) -> None:
+        """Join studies over which an anonymiser has spread one series."""
+        spread = "SELECT patient, series FROM images GROUP BY patient, series HAVING COUNT(DISTINCT study) > 1"
+        for patient, series in self._database.execute(spread).fetchall():
+            parts = self._headers_by_study("patient = ? AND series = ?", patient, series)
+            if are_one_volume(parts.values()):
+                self._join(parts)
+
+    def _join_single_slices(self) -> None:
+        """Join studies of one file each whose slices form a stack."""
+        self._database.execute("CREATE TABLE single AS SELECT study FROM images GROUP BY study HAVING SUM(files) = 1")
+        self._database.execute("CREATE INDEX single_by_study ON single (study)")
+        is_single = "EXISTS (SELECT 1 FROM single WHERE single.study = images.study)"
+        folders = f"SELECT folder FROM images WHERE {is_single} GROUP BY folder HAVING COUNT(*) > 1"  # noqa: S608
+        for folder in list(self._column(folders)):
+            for headers in join_scattered(self._headers_by_study(f"folder = ? AND {is_single}", folder)).values():
+                self._join(study_key(header.info) for header in headers)
+
+    def _join_sittings(self) -> None:
+        """Join studies such as the PET and the CT of one examination."""
+        shared = "SELECT sitting FROM images WHERE sitting != '' GROUP BY sitting HAVING COUNT(DISTINCT study) > 1"
+        for sitting in list(self._column(shared)):
+            kinds = defaultdict(set)
+            for study, kind in self._database.execute("SELECT study, kind FROM images WHERE sitting = ?", [sitting]):
+                kinds[study].add(kind)
+            if complement_each_other(kinds.values()):
+                self._join(kinds)
+
+    def _headers_by_study(self, condition: str, *values: str | bytes) -> dict[str, list[Header]]:
+        headers: dict[str, list[Header]] = defaultdict(list)
+        query = f"SELECT study, headers FROM images WHERE {condition}"  # noqa: S608 - the values are parameters
+        for study, packed in self._database.execute(query, values):
+            headers[study] += _unpack(packed)
+        return headers
+
+    def _join(self, studies: Iterable[str]) -> None:
+        first, *others = sorted(set(map(self._after_joining, studies)))
+        self._database.executemany("UPDATE images SET study = ? WHERE study = ?", [(first, each) for each in others])
+        self._joined.update(dict.fromkeys(others, first))
+
+    def _after_joining(self, study: str) -> str:
+        while study in self._joined:
+            study = self._joined[study]
+        return study
+
     def _studies_near(self, folder: PurePath) -> list[str]:
         """Return the studies below a folder, or below its closest parent that has any."""
         query = "SELECT DISTINCT study FROM images WHERE folder BETWEEN ? AND ?"
@@ -132,7 +186,7 @@ class Catalogue:
         return self._column("SELECT study FROM images UNION SELECT study FROM drawings ORDER BY study")
 
     def _add(self, batch: _Batch, report: Report) -> None:
-        self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?, ?)", batch.images)
+        self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", batch.images)
         for drawing in batch.drawings:
             self._database.execute("INSERT OR IGNORE INTO found VALUES (?, ?)", [drawing.digest, _pack(drawing)])
         for place, reason in batch.damaged:
@@ -150,15 +204,11 @@ class Catalogue:
         if drawing.references and not studies:
             for frame in drawing.references.frames_of_reference - {""}:
                 query = "SELECT study FROM images WHERE frame = ? AND patient = ?"
-                studies.update(self._column(query, frame, info.patient_id))
-        return studies.pop() if len(studies) == 1 else _study_key(info)
+                studies.update(self._column(query, frame, loose(info.patient_id)))
+        return studies.pop() if len(studies) == 1 else self._after_joining(study_key(info))
 
     def _column(self, query: str, *values: str | bytes) -> Iterator[Any]:
         return (row[0] for row in self._database.execute(query, values))
-
-
-def _study_key(info: SeriesInfo) -> str:
-    return ascii((info.patient_id, info.study_uid or info.series_uid))
 
 
 def _read_batch(sources: list[Source]) -> _Batch:
@@ -177,9 +227,16 @@ def _read_batch(sources: list[Source]) -> _Batch:
         else:
             info = header.info
             folder = os.fsencode(str(source).rpartition("/")[0] + "/")
-            groups[_study_key(info), info.patient_id, info.series_uid, info.frame_of_reference, folder].append(header)
-    batch.images = [(*keys, _pack(headers)) for keys, headers in groups.items()]
+            groups[_keys(info), folder].append(header)
+    batch.images = [(*keys, folder, len(headers), _pack(headers)) for (keys, folder), headers in groups.items()]
     return batch
+
+
+@lru_cache(maxsize=64)
+def _keys(info: SeriesInfo) -> tuple[str, ...]:
+    """Return the first columns of the table of images."""
+    sitting = sitting_key(info) if info.kind == "image" else ""
+    return study_key(info), loose(info.patient_id), info.series_uid, info.frame_of_reference, sitting, kind_key(info)
 
 
 def _read_drawing(header: Header) -> Drawing:

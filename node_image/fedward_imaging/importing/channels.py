@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from fedward_imaging.datasets.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import Stack, select_stack
 from fedward_imaging.dicom.volumes import Volume, read_volume, resample
@@ -21,9 +24,13 @@ _MODALITIES = {
     **dict.fromkeys(("mr", "mri", "adc", "dwi", *BRATS_CHANNELS), "MR"),
     **dict.fromkeys(("pet", "pt", "suv"), "PET"),
     **dict.fromkeys(("xray", "x-ray", "cr", "dx"), "XRAY"),
+    **dict.fromkeys(("us", "ultrasound"), "US"),
     "mg": "MG",
 }
-_NO_SCAN = "scouts, reports, and images in colour or without a position"
+_OTHER_CONTENT = {
+    "raw": "unprocessed radiographs beside processed ones; to take them, set content: raw",
+    "map": "maps of a CT in other units than Hounsfield's; to take them, set content: map",
+}
 _SAME_PLACE_MM = 0.01
 
 
@@ -47,49 +54,71 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
         if missing := [name for name in names if plain_channel(name) not in given]:
             raise DicomError(f"the model needs {', '.join(missing)}; add that under channels in the rules")
         return {name: given[plain_channel(name)] for name in names}
+    if _are_colours(names):
+        return {name: SeriesRule(modality=("US",)) for name in names}
     modalities = {name: _modality_of(name) for name in names}
     if len(names) > 1 and len(set(modalities.values()) - {"*"}) < len(names):
         raise DicomError(f"the model needs {', '.join(names)}; give --rules that say which series each of them is")
     return {name: SeriesRule(modality=(modality,)) for name, modality in modalities.items()}
 
 
-def choose_scans(study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str] = ()) -> Choice:
+def choose_scans(
+    study: Sequence[Series],
+    channels: Mapping[str, SeriesRule],
+    drawn: Container[str] = (),
+    *,
+    drawn_images: Images = frozenset(),
+    trust_positions: bool = False,
+) -> Choice:
     """Find a study's scans: with one channel, each series that fits; with several, at most one.
 
     Args:
         study: its series.
-        channels: the rule for each.
+        channels: the rule for each. Red, green and blue are the colours of one ultrasound picture.
         drawn: the keys of series with contours, which are preferred where several fit a channel.
+        drawn_images: the images with contours, for rules that select the drawn volume.
+        trust_positions: channels need not share a frame of reference.
     """
     choice = Choice()
+    fitting = _fitting_series(study, channels, drawn, choice)
     candidates: dict[str, list[Stack]] = {name: [] for name in channels}
-    filters = {name: _with_modality(name, rule) for name, rule in channels.items()}
-    for series in study:
-        names = [name for name, rule in filters.items() if rule.accepts(series.info)]
-        if not series.is_scan:
-            choice.unused.append((series, _NO_SCAN))
-            continue
-        if not names:
-            choice.unused.append((series, f"{series.info.modality} series that fit no channel"))
-        for name in names:
+    for name, rule in channels.items():
+        for series in fitting[name]:
             try:
-                candidates[name].append(select_stack(series, channels[name].select))
+                candidates[name].append(select_stack(series, rule.select, drawn=drawn_images, crop=rule.crop))
             except DicomError as error:
                 choice.failed.append((series, str(error)))
     found = [(name, stack) for name, stacks in candidates.items() for stack in stacks]
-    if len(channels) == 1 or not found:
-        choice.scans = [{name: stack} for name, stack in found]
+    first = next(iter(channels), "")
+    if not found:
+        return choice
+    if _are_colours(list(channels)) and all(stack.series.info.modality == "US" for _, stack in found):
+        choice.scans = [_in_colour(stack, channels) for stack in candidates[first]]
+        return choice
+    if len(channels) == 1 and not channels[first].take:
+        choice.scans = [{first: stack} for stack in candidates[first]]
         return choice
     try:
-        scan = {name: _only_stack(name, stacks, drawn) for name, stacks in candidates.items()}
-        _check_together(scan, channels)
+        scan = {
+            name: _only_stack(name, rule, candidates[name], fitting[name], drawn) for name, rule in channels.items()
+        }
+        _check_together(scan, channels, trust_positions)
     except DicomError as error:
         choice.failed += [(stack.series, str(error)) for _, stack in found]
         return choice
     choice.scans.append(scan)
-    reason = "series whose channel is taken by one with contours"
-    choice.unused += [(stack.series, reason) for name, stack in found if stack is not scan[name]]
+    used = {stack.series.key for stack in scan.values()}
+    for name, stack in found:
+        if stack.series.key not in used:
+            has_contours = scan[name].series.key in drawn and stack.series.key not in drawn
+            rival = "one with contours" if has_contours else f"the {channels[name].take} one"
+            choice.unused.append((stack.series, f"series whose channel is taken by {rival}"))
     return choice
+
+
+def share_positions(first: Series, second: Series) -> bool:
+    """Return whether the headers state that equal coordinates in two series are the same place."""
+    return bool(first.info.frame_of_reference) and first.info.frame_of_reference == second.info.frame_of_reference
 
 
 def read_channels(scan: Mapping[str, Stack], channels: Mapping[str, SeriesRule]) -> Iterator[Volume]:
@@ -116,23 +145,88 @@ def _with_modality(channel: str, rule: SeriesRule) -> SeriesRule:
     return rule.model_copy(update={"modality": (modality,)})
 
 
-def _only_stack(name: str, stacks: list[Stack], drawn: Container[str]) -> Stack:
+def _are_colours(channels: Sequence[str]) -> bool:
+    return all(colour_index(plain_channel(name)) is not None for name in channels)
+
+
+def _in_colour(picture: Stack, channels: Mapping[str, SeriesRule]) -> Scan:
+    return {name: replace(picture, colour=colour_index(plain_channel(name))) for name in channels}
+
+
+def _fitting_series(
+    study: Sequence[Series], channels: Mapping[str, SeriesRule], drawn: Container[str], choice: Choice
+) -> dict[str, list[Series]]:
+    """Return the series of each channel, and add all others to `choice` with their reason."""
+    fitting = {}
+    reasons = {series.key: series.why_no_scan for series in study}
+    scans = [series for series in study if not reasons[series.key]]
+    for name, rule in channels.items():
+        accepts = _with_modality(name, rule).accepts
+        fitting[name] = [series for series in scans if accepts(series.info)]
+        has_images = any(series.info.content == "image" for series in fitting[name])
+        for series in list(fitting[name]):
+            is_other_content = series.info.content != "image" and rule.content is None
+            if is_other_content and (is_ct(name) or (has_images and series.key not in drawn)):
+                fitting[name].remove(series)
+                reasons[series.key] = _OTHER_CONTENT[series.info.content]
+    used = {series.key for own in fitting.values() for series in own}
+    for series in study:
+        if series.key not in used:
+            choice.unused.append((series, reasons[series.key] or f"{series.info.modality} series that fit no channel"))
+    return fitting
+
+
+def _only_stack(
+    name: str, rule: SeriesRule, stacks: list[Stack], fitting: list[Series], drawn: Container[str]
+) -> Stack:
     stacks = [stack for stack in stacks if stack.series.key in drawn] or stacks
+    if not stacks and fitting:
+        raise DicomError(f"a study's series for the channel {name} cannot be used; solve the problem listed for it")
     if not stacks:
-        raise DicomError(f"a study has no usable series for the channel {name}; export it, or widen its rule")
-    if len(stacks) > 1:
-        raise DicomError(f"several series of a study fit the channel {name}; narrow its rule, such as by description")
-    return stacks[0]
+        raise DicomError(
+            f"a study has no usable series for the channel {name}; export it as part of that study, or widen its rule"
+        )
+    if len(stacks) == 1:
+        return stacks[0]
+    if rule.take is None:
+        are_alike = len({stack.series.info.description for stack in stacks}) == 1
+        narrow = "" if are_alike else "narrow its rule by description, or "
+        raise DicomError(f"several series of a study fit the channel {name}; {narrow}add take: last to its rule")
+    return _take(stacks, rule.take)
 
 
-def _check_together(scan: Scan, channels: Mapping[str, SeriesRule]) -> None:
+def _take(stacks: list[Stack], which: str) -> Stack:
+    """Return the first or last by the time of acquisition, else by the series' number, else by its UID."""
+    times = [min(each.frame.moment.acquired for each in stack.slices) for stack in stacks]
+    numbers = [_numbers(stack.series.info.series_number) for stack in stacks]
+    ranks = [(time if all(times) else "", number) for time, number in zip(times, numbers, strict=True)]
+    choose = min if which == "first" else max
+    level = [stack for stack, rank in zip(stacks, ranks, strict=True) if rank == choose(ranks)]
+    taken = choose(level, key=lambda stack: _numbers(stack.series.key))
+    if len(level) == 1:
+        return taken
+    return replace(taken, notes=(*taken.notes, "repeated series have the same time and number, so their UIDs decided"))
+
+
+def _numbers(text: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d{1,64}", text)]
+
+
+def _check_together(scan: Scan, channels: Mapping[str, SeriesRule], trust_positions: bool) -> None:
     volumes = {(stack.series.key, frozenset(channels[name].select.items())) for name, stack in scan.items()}
     if len(volumes) < len(scan):
         raise DicomError("one series fits several channels; narrow their rules, such as with exclude")
     first, *others = scan
     for name in others:
-        if not _are_registered(scan[first], scan[name]):
-            raise DicomError(f"{name} and {first} share no frame of reference; they need registration before import")
+        if _are_registered(scan[first], scan[name]):
+            continue
+        if scan[first].series.is_picture or scan[name].series.is_picture:
+            raise DicomError(f"{name} and {first} are pictures without a position; import each as its own data set")
+        if not trust_positions:
+            raise DicomError(
+                f"{name} and {first} share no frame of reference; if the patient lay still between them, set "
+                "trustPositions: true, otherwise they need registration before import"
+            )
 
 
 def _are_registered(first: Stack, second: Stack) -> bool:

@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.structures import read_structures
-from fedward_imaging.importing.cases import Case, Parts, lacks
+from fedward_imaging.importing.cases import Case, Parts, differ, lacks
 from fedward_imaging.importing.channels import read_channels
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.io.writing import nifti_image
@@ -84,14 +84,13 @@ def _masks(task: Task, notes: list[str]) -> Iterator[tuple[str, NDArray[np.bool_
     for label in task.rules.labels or ():
         versions = task.parts.get(label, [])
         mask = np.zeros(grid.shape, bool, order="F")
-        for layer, names in versions:
+        for digest in dict.fromkeys(layer.drawing.digest for layer, _ in versions):
             version = np.zeros_like(mask)
-            for name in names:
-                version |= opened[layer.drawing.digest].mask(name, layer.stack, grid)
-            if task.rules.repeated == "skip" and mask.any() and version.any() and (mask != version).any():
-                raise DicomError(
-                    f"several drawings differ in {label}; choose one with the rule drawings, or set repeated: union"
-                )
+            for layer, names in versions:
+                for name in names if layer.drawing.digest == digest else ():
+                    version |= opened[digest].mask(name, layer.stack, grid)
+            if task.rules.repeated != "union" and mask.any() and version.any() and (mask != version).any():
+                raise differ(label, versions, task.case)
             mask |= version
         if not mask.any() and not task.rules.is_optional(label):
             # Templates leave structures that nobody has drawn, whereas a program has looked for each.

@@ -24,7 +24,8 @@ from fedward_protocol.files import replacing
 
 T = TypeVar("T")
 
-_PAGE = 1000
+_PAGE = 200
+"""Azure refuses longer pages."""
 _CONNECTIONS = 4
 _TIMEOUT_SECONDS = (10, 120)
 _LONGEST_WAIT_SECONDS = 60
@@ -32,6 +33,13 @@ _TRANSIENT = frozenset({408, 429, 500, 502, 503, 504})
 _SERIES_UID = "0020000E"
 _INSTANCE_UID = "00080018"
 _INSTANCE_COUNT = "00201208"
+_SERIES_INSTANCE_COUNT = "00201209"
+_EXPORT = "ask the PACS's administrator, or export the studies as files"
+_REMEDIES = {
+    403: "check --token-file and its rights",
+    404: "check the address, which often ends in /dicom-web",
+    406: f"it must offer DICOM JSON, and files in their stored transfer syntax; {_EXPORT}",
+}
 
 
 class _StudyError(Exception):
@@ -74,20 +82,32 @@ class Pacs:
                 progress("downloading studies", len(studies))
 
     def _instances(self, study: str) -> list[tuple[str, str]]:
-        """Return the series and instance UIDs. A short page does not end the list, since servers cap its length."""
+        """Return the series and instance UIDs, with the searches that PS3.18 requires of every server."""
         expected = self._request(partial(_count_instances, study))
-        found: set[tuple[str, str]] = set()
-        offset = 0
-        while page := self._request(partial(_list_instances, study, offset)):
-            if found.issuperset(page):  # the server ignores the offset
-                break
-            found.update(page)
-            offset += len(page)
-        if not found:
+        series, is_whole = self._all_pages(partial(_list_series, study))
+        if not series:
             raise _StudyError("the PACS has no such study; check its Study Instance UID")
-        if len(found) < expected or (page and not expected):
+        found: set[tuple[str, str]] = set()
+        is_short = False
+        for uid, stated in series:
+            instances, has_ended = self._all_pages(partial(_list_instances, study, uid))
+            found.update((uid, instance) for instance in instances)
+            is_short = is_short or len(instances) < stated
+            is_whole = is_whole and (has_ended or stated > 0)
+        if not found or is_short or len(found) < expected or not (is_whole or expected):
             raise _StudyError("the PACS does not list a study in full; raise its limit on results, or export files")
         return sorted(found)
+
+    def _all_pages(self, search: Callable[[int, DICOMwebClient], list[T]]) -> tuple[set[T], bool]:
+        """Return all results, and whether an empty page ended them. A short one does not, since servers cap pages."""
+        found: set[T] = set()
+        offset = 0
+        while page := self._request(partial(search, offset)):
+            if found.issuperset(page):  # the server ignores the offset
+                return found, False
+            found.update(page)
+            offset += len(page)
+        return found, True
 
     def _fetch(self, folder: Path, study: str, uids: tuple[str, str]) -> Path:
         name = hashlib.sha256(ascii((self._url, uids)).encode()).hexdigest()[:32]
@@ -131,15 +151,18 @@ class Pacs:
         if isinstance(error, requests.exceptions.SSLError):
             return CannotImportError(f"TLS with {self._url} failed; check the host's name, and give its --ca-file")
         if isinstance(error, requests.ConnectionError):
-            return CannotImportError(f"{self._url} cannot be reached; check the address, and run again to resume")
+            return CannotImportError(
+                f"{self._url} cannot be reached; check the address, and run again to resume. If the PACS has no "
+                "DICOMweb, export the studies as files, or send them to an Orthanc"
+            )
         if not isinstance(error, requests.HTTPError):
             kind = type(error).__name__
             return _StudyError(f"a response is incomplete or no DICOMweb ({kind}); check the address, and run again")
         status = error.response.status_code
         if status == HTTPStatus.UNAUTHORIZED:
             return CannotImportError(f"{self._url} refuses access (HTTP 401); give a valid token in --token-file")
-        remedies = {403: "check --token-file and its rights", 404: "check the address, which often ends in /dicom-web"}
-        return _StudyError(f"the PACS responds with HTTP {status}; {remedies.get(status, 'run again to resume')}")
+        remedy = "run again to resume" if status in _TRANSIENT else _REMEDIES.get(status, _EXPORT)
+        return _StudyError(f"the PACS responds with HTTP {status}; {remedy}")
 
 
 def _check_address(url: str, *, has_token: bool) -> None:
@@ -171,13 +194,23 @@ def _wait_after(error: Any, attempt: int) -> float | None:
 def _count_instances(study: str, client: DICOMwebClient) -> int:
     """Return how many files the server states for a study, or 0."""
     found = client.search_for_studies(search_filters={"StudyInstanceUID": study}, fields=[_INSTANCE_COUNT])
-    counts = found[0].get(_INSTANCE_COUNT, {}).get("Value") if len(found) == 1 else None
-    return int(counts[0]) if counts else 0
+    return _count(found[0], _INSTANCE_COUNT) if len(found) == 1 else 0
 
 
-def _list_instances(study: str, offset: int, client: DICOMwebClient) -> list[tuple[str, str]]:
-    page = client.search_for_instances(study, limit=_PAGE, offset=offset, fields=[_SERIES_UID])
-    return [(str(each[_SERIES_UID]["Value"][0]), str(each[_INSTANCE_UID]["Value"][0])) for each in page]
+def _list_series(study: str, offset: int, client: DICOMwebClient) -> list[tuple[str, int]]:
+    """Return the UID of each series, and how many files the server states for it or 0."""
+    page = client.search_for_series(study, limit=_PAGE, offset=offset, fields=[_SERIES_INSTANCE_COUNT])
+    return [(str(each[_SERIES_UID]["Value"][0]), _count(each, _SERIES_INSTANCE_COUNT)) for each in page]
+
+
+def _list_instances(study: str, series: str, offset: int, client: DICOMwebClient) -> list[str]:
+    page = client.search_for_instances(study, series, limit=_PAGE, offset=offset)
+    return [str(each[_INSTANCE_UID]["Value"][0]) for each in page]
+
+
+def _count(result: dict[str, Any], tag: str) -> int:
+    counts = result.get(tag, {}).get("Value")
+    return int(counts[0] or 0) if counts else 0
 
 
 def _retrieve(study: str, series: str, instance: str, client: DICOMwebClient) -> bytes:

@@ -19,11 +19,16 @@ from fedward_protocol.datasets.labels import label_name
 
 @dataclass(slots=True)
 class Kind:
-    """The series of one modality and description; `volumes` holds the values that a rule can select by."""
+    """The series of one modality and description; `volumes` holds the values that a rule can select by.
+
+    Attributes:
+        conditions: the values of further conditions of a rule, such as `view`.
+    """
 
     series: int = 0
     drawn: int = 0
     volumes: dict[str, list[Any]] = field(default_factory=dict)
+    conditions: dict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
 
 
 @dataclass(slots=True)
@@ -39,7 +44,9 @@ class Inventory:
         for (modality, _), kind in sorted(self.kinds.items()):
             drawn, series = counts.get(modality, (0, 0))
             counts[modality] = (drawn + kind.drawn, series + kind.series)
-        return [modality for modality, count in counts.items() if count == max(counts.values())]
+        # Each ultrasound picture counts as a series, so their number says nothing.
+        ranks = {modality: (drawn, modality != "US", series) for modality, (drawn, series) in counts.items()}
+        return [modality for modality, rank in ranks.items() if rank == max(ranks.values())]
 
 
 def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> Inventory:
@@ -52,6 +59,8 @@ def take_inventory(studies: Iterable[Study], *, with_volumes: bool = False) -> I
             kind = inventory.kinds.setdefault((modality_name(series.info.modality), series.info.description), Kind())
             kind.series += 1
             kind.drawn += series.key in drawn
+            kind.conditions["view"].add(series.info.view)
+            kind.conditions["content"].add(series.info.content)
             if with_volumes:
                 kind.volumes |= choices(series)
     return inventory
@@ -77,9 +86,9 @@ def with_labels(rules: Rules, studies: Iterable[Study], neutral_name: Callable[[
     drawn = 0
     for case in (case for study in studies if study.drawings for case in plan_study(study, rules, Report())):
         info = case.first.series.info
-        keys = {name: label_name(as_label(name)) for name in case.structures}
+        keys = {name: label_name(as_label(name)) for name in case.placed or case.structures if not rules.omits(name)}
         holders.update(set(keys.values()))
-        drawn += bool(keys)
+        drawn += bool(case.structures)
         for name, key in keys.items():
             spellings[key].add(name)
             # White in GTV_White is a known term, but also this patient's name.

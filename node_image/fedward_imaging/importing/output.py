@@ -2,33 +2,39 @@
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import json
 import shutil
+import zlib
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.description import DESCRIPTION, read_description
-from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.importing.cases import Case, Parts
 from fedward_imaging.importing.conversion import ENDING
+from fedward_imaging.importing.people import People
+from fedward_imaging.importing.people import patient_of as patient_of
 from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import Record, State
-from fedward_imaging.importing.vocabulary import words_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file
 
+READER = "0.3:"
+"""Starts each fingerprint. Change it when the same files give other voxels, so that earlier cases are read again."""
+_NOT_READ_AGAIN = (
+    "a case is still as Fedward 0.2 read it, unlike newer ones; import its source again to correct contours that "
+    "lost their edge or cross, labels on another phase or with a garbled name, SUV, maps and raw images among "
+    "others, inverted radiographs, and volumes that fell into slices"
+)
+_MIXED_CONTENT = "raw images or maps share a channel with other images; set content: image, raw or map in its rule"
 
-def patient_of(info: SeriesInfo, rules: Rules) -> tuple[str, ...]:
-    """Return what identifies a patient. The ID's issuer does not count, because only some devices write it."""
-    name = " ".join(words_of(info.patient_name))
-    if rules.patient == "id" and info.patient_id:
-        return ("id", info.patient_id.casefold())
-    if rules.patient != "study" and name:
-        return ("name", name, info.birth_date)
-    return ("study", info.study_uid or info.series_uid)
+
+def is_of_earlier_reader(record: Record) -> bool:
+    """Return whether a case was written by a version that may have read its files differently."""
+    return not record.fingerprint.startswith(READER)
 
 
 class Output:
@@ -39,7 +45,9 @@ class Output:
         self.state = state
         self.rules = rules
         self.staging = folder / ".staging"
-        self.rules_digest = _digest(rules.model_dump(mode="json", exclude_defaults=True))
+        self.rules_digest = _digest([READER, rules.model_dump(mode="json", exclude_defaults=True)])
+        self.people = People(rules, lambda *identifiers: f"p{state.pseudonym(*identifiers)[:12]}", state.records())
+        self._contents: dict[str, str] = state.setting("contents")
         self._channels = [name if rule.suv else f"{name} as stored" for name, rule in rules.channels.items()]
         # A label keeps its value for good, even while the rules leave it out.
         self._all_values = state.setting("values")
@@ -49,9 +57,8 @@ class Output:
 
     def name_of(self, case: Case) -> str:
         series = case.first.series
-        patient = self.state.pseudonym(*patient_of(series.info, self.rules))
         scan = self.state.pseudonym("scan", series.info.study_uid, series.key)
-        return f"p{patient[:12]}_s{scan[:10]}"
+        return f"{self.people.pseudonym_of(series.info)}_s{scan[:10]}"
 
     def record_of(self, case: Case, parts: Parts) -> Record:
         """Return a case's record, without files."""
@@ -61,7 +68,7 @@ class Output:
         uids = " ".join(each.info.series_uid for each in series)
         place = str(series[0].headers[0].source)
         images = [sorted(header.sop_uid for header in each.headers) for each in series]
-        selections = [rule.select for rule in rules.channels.values()]
+        selections = [[min(stack.images), len(stack.slices), stack.layout.crop] for stack in case.scan.values()]
         drawn = [(label, layer.drawing.digest, names) for label, own in parts.items() for layer, names in own]
         painting = [drawn, rules.optional, rules.overlap, rules.repeated] if parts else []
         inputs = {each.key: len(each.headers) for each in series}
@@ -70,13 +77,27 @@ class Output:
             name=self.name_of(case),
             origin=[info.patient_id, info.patient_name, info.study_date, info.study_uid, uids, place],
             inputs=inputs,
-            fingerprint=_digest([images, selections, painting]),
+            fingerprint=READER + _digest([images, selections, painting]),
             rules=self.rules_digest,
             channels=self._channels,
             labels=sorted(rules.labels or ()) if parts else [],
             drawn=list(parts),
             files=[],
         )
+
+    def note_content(self, name: str, case: Case) -> None:
+        """Record whether a case has raw images or maps, to compare it with those of other imports."""
+        contents = [stack.series.info.content for stack in case.scan.values()]
+        self._contents.pop(name, None)
+        if set(contents) != {"image"}:
+            self._contents[name] = " ".join(contents)
+
+    def is_as_staged(self, earlier: Record, record: Record) -> bool:
+        """Return whether a case's new files equal those in the data set."""
+        if earlier.files != record.files or not self.is_whole(earlier):
+            return False
+        staged = self.staging / record.name
+        return all(_content_digest(self.folder / file) == _content_digest(staged / file) for file in record.files)
 
     def fits(self, record: Record) -> bool:
         """Return whether a case's files have the present channels and labels."""
@@ -102,7 +123,7 @@ class Output:
             if not is_same or not all(map(self.fits, self.state.records())):
                 path.unlink()
         self.state.store("values", self._all_values)
-        self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True))
+        self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True, exclude_defaults=True))
 
     def publish(self, record: Record) -> None:
         """Move a case's files from the staging folder into the data set."""
@@ -130,12 +151,24 @@ class Output:
             report.labelled += bool(record.labels)
             report.unlabelled += not record.labels
         report.patients = len(patients)
+        self._note_mixtures(report)
         report.labels = self.values
         document = self.state.setting("description") | self._declarations()
         document |= {"numTraining": report.labelled, "file_ending": ENDING, "patientPattern": "^(p[0-9a-f]+)_"}
         if patients:
             write_file(self.folder / DESCRIPTION, json.dumps(document, indent=2) + "\n")
         self.state.write_mapping()
+
+    def _note_mixtures(self, report: Report) -> None:
+        contents = {}
+        for record in self.state.records():
+            contents[record.name] = self._contents.get(record.name, "")
+            if is_of_earlier_reader(record):
+                report.notes.add(record.name, _NOT_READ_AGAIN)
+        unusual = {name: content for name, content in contents.items() if content}
+        self.state.store("contents", unusual)
+        for name in unusual if len(set(contents.values())) > 1 else ():
+            report.notes.add(name, _MIXED_CONTENT)
 
     def _declarations(self) -> dict[str, Any]:
         return {
@@ -147,3 +180,12 @@ class Output:
 
 def _digest(value: object) -> str:
     return hashlib.sha256(json.dumps(value).encode()).hexdigest()
+
+
+def _content_digest(path: Path) -> bytes:
+    """Return the digest of a file's unpacked bytes, or nothing if it is damaged."""
+    try:
+        with gzip.open(path) as file:
+            return hashlib.file_digest(file, "sha256").digest()
+    except (OSError, EOFError, zlib.error):
+        return b""

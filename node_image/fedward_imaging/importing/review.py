@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.importing.cases import Case, Parts, label_parts, plan_study, series_place
 from fedward_imaging.importing.catalogue import Catalogue
-from fedward_imaging.importing.output import patient_of
+from fedward_imaging.importing.channels import share_positions
+from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import Progress, Report
 from fedward_imaging.importing.rules import Rules, SeriesRule, plain
 
@@ -17,24 +17,25 @@ _ANY_MR = SeriesRule(modality=("MR",))
 
 
 def reviewed_cases(
-    catalogue: Catalogue, rules: Rules, report: Report, progress: Progress
+    catalogue: Catalogue, rules: Rules, report: Report, progress: Progress, people: People | None = None
 ) -> Iterator[tuple[Case, Parts]]:
     """Yield each case with its labels, which are empty if they cannot be used."""
     total = len(catalogue)
-    people: dict[tuple[str, ...], tuple[str, str]] = {}
+    people = people or People(rules, lambda *identifiers: ascii(identifiers))
     sequences = set()
     for study in catalogue:
         for case in plan_study(study, rules, report):
             place = series_place(case.first.series)
             parts = _usable_parts(case, rules, report)
-            notes = [*_notes(case, parts), *_patient_notes(case.first.series.info, rules, people)]
-            for note in notes:
+            people.review(case.first.series.info, place, report.notes)
+            for note in _notes(case, parts, rules):
                 report.notes.add(place, note)
             for name, stack in case.scan.items():
                 if parts and rules.channels[name] == _ANY_MR:
                     sequences.add(plain(stack.series.info.description))
             yield case, parts
         progress("studies", total)
+    people.conclude(report.notes)
     if len(sequences) > 1:
         for sequence in sorted(sequences):
             report.notes.add(sequence, "MR series of different descriptions share a channel; narrow its rule")
@@ -58,22 +59,21 @@ def _usable_parts(case: Case, rules: Rules, report: Report) -> Parts:
     return parts
 
 
-def _notes(case: Case, parts: Parts) -> Iterator[str]:
+def _notes(case: Case, parts: Parts, rules: Rules) -> Iterator[str]:
     for stack in case.scan.values():
         yield from stack.notes
-        if stack.series.info.burned_in:
+        if stack.series.info.study_uid != case.first.series.info.study_uid:
+            yield "the channels have different study UIDs, but the same patient, day and frame of reference"
+        is_other_series = stack.series is not case.first.series
+        if rules.trust_positions and is_other_series and not share_positions(stack.series, case.first.series):
+            yield "channels are placed by their positions alone; look at them with `fedward data check --html`"
+        if stack.series.info.modality == "US":
+            done = "only its declared image region is kept" if stack.layout.crop else "the whole picture is kept"
+            yield f"ultrasound often shows the patient's name in its pixels, and {done}; look at the images"
+        elif stack.series.info.burned_in:
             yield "the header reports burnt-in text, which is not removed; look at the images"
     for layer, _ in (version for versions in parts.values() for version in versions):
         if layer.drawing.is_automatic:
             yield "labels were made by a program"
         if not layer.is_direct:
             yield "a drawing is placed by its frame of reference; look at it with `fedward data check --html`"
-
-
-def _patient_notes(info: SeriesInfo, rules: Rules, people: dict[tuple[str, ...], tuple[str, str]]) -> Iterator[str]:
-    patient = patient_of(info, rules)
-    person = (plain(info.patient_name), info.birth_date)
-    if patient[0] == "study" and rules.patient != "study":
-        yield "a patient has neither ID nor name, so each study counts as a patient"
-    if people.setdefault(patient, person) != person and patient[0] == "id":
-        yield "one patient ID has several names or birth dates; if it is a placeholder, set the rule patient"

@@ -14,8 +14,9 @@ from pydantic.alias_generators import to_camel
 from fedward_imaging.datasets.cases import IGNORE
 from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.dicom.headers import SeriesInfo
+from fedward_imaging.dicom.headers import Content, SeriesInfo
 from fedward_imaging.dicom.stacks import SELECTORS
+from fedward_imaging.dicom.text import repaired
 from fedward_protocol.datasets.labels import label_name
 
 _NAME = re.compile(r"[^\W\d_]([\w +-]*[\w+])?")
@@ -48,7 +49,7 @@ def _as_texts(given: Any) -> list[str]:
     items = given if isinstance(given, list | tuple) else [given]
     if not all(type(item) in (str, int) for item in items):
         raise ValueError("give a text or a list of texts, in quotes if they look like something else")
-    return [str(item) for item in items]
+    return [repaired(str(item)) for item in items]  # rules that 0.2 drafted hold names as it read them
 
 
 Texts = Annotated[tuple[str, ...], BeforeValidator(_as_texts)]
@@ -70,6 +71,7 @@ class SeriesFilter(_Model):
     series_number: Texts = ()
     image_type: Texts = ()
     contrast: bool | None = None
+    content: Content | None = None
 
     def accepts(self, info: SeriesInfo) -> bool:
         conditions = (
@@ -77,11 +79,12 @@ class SeriesFilter(_Model):
             (self.description, info.description),
             (self.protocol, info.protocol),
             (self.body_part, info.body_part),
-            (self.view, info.view),
             (self.series_number, info.series_number),
         )
         return (
             all(matches(patterns, text) for patterns, text in conditions if patterns)
+            and (not self.view or matches(self.view, info.view) or matches(self.view, info.view_meaning))
+            and self.content in (None, info.content)
             and not matches(self.exclude, info.description)
             and set(map(plain, self.image_type)) <= set(map(plain, info.image_type))
             and self.contrast in (None, bool(info.contrast_agent))
@@ -89,10 +92,12 @@ class SeriesFilter(_Model):
 
 
 class SeriesRule(SeriesFilter):
-    """The series of a channel, which of its volumes to take, and whether PET becomes SUV."""
+    """The series of a channel, which repetition and which of its volumes to take, and how to read it."""
 
     select: dict[str, int | float | str] = Field(default_factory=dict)
     suv: bool = True
+    take: Literal["first", "last"] | None = None
+    crop: bool = True
 
     @field_validator("select")
     @classmethod
@@ -112,7 +117,9 @@ class Rules(_Model):
     omit: Texts = ()
     drawings: SeriesFilter = SeriesFilter()
     drawn_on: Literal["series", "frameOfReference"] = "series"
-    repeated: Literal["skip", "union"] = "skip"
+    repeated: Literal["skip", "union", "first", "last"] = "skip"
+    prefer: str | None = None
+    trust_positions: bool = False
     overlap: Literal["keep", "paint"] = "keep"
     patient: Literal["id", "name", "study"] = "id"
 
@@ -143,6 +150,12 @@ class Rules(_Model):
         if len(found) > 1:
             raise DicomError(f'"{structure}" fits the labels {" and ".join(found)}; list it under only one of them')
         return found[0] if found else None
+
+    @model_validator(mode="after")
+    def _check_preference(self) -> Self:
+        if self.prefer and self.channels and plain_channel(self.prefer) not in map(plain_channel, self.channels):
+            raise ValueError(f"prefer names {self.prefer!r}, which is not under channels; correct it")
+        return self
 
     @model_validator(mode="after")
     def _check_names(self) -> Self:

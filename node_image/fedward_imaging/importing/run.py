@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shutil
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import closing
 from dataclasses import replace
@@ -13,7 +15,8 @@ from fedward_imaging.importing.cases import Case, Parts, series_place
 from fedward_imaging.importing.catalogue import Catalogue
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
-from fedward_imaging.importing.output import Output, patient_of
+from fedward_imaging.importing.output import READER, Output, is_of_earlier_reader
+from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
 from fedward_imaging.importing.rules import Rules
@@ -38,19 +41,23 @@ def import_dicom(
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
         catalogue.read(sources, workers, report, progress)
         if not catalogue:
-            raise _no_scans(report)
+            raise _no_scans(catalogue, report)
         with open_state(state_root, out) as state:
             output = Output(out, state, _complete(rules, catalogue, state, report))
             output.forget_deleted()
             outdated = _outdated(output, catalogue, report)
             output.begin()
-            cases = reviewed_cases(catalogue, output.rules, report, progress)
+            cases = reviewed_cases(catalogue, output.rules, report, progress, output.people)
             for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
                 _store(task, outcome or Outcome(failure=CRASHED), output, report)
             for record in state.records():
                 if record.name in outdated and record.rules != output.rules_digest:
                     output.remove(record)
                     report.changes["removed"] += 1
+                    if is_of_earlier_reader(record):
+                        report.notes.add(
+                            record.name, "a case of Fedward 0.2 was removed: it is left out now, or joined"
+                        )
             output.finish(report)
             report.channels = tuple(output.rules.channels)
             report.state = state.folder
@@ -65,7 +72,7 @@ def preview(
         catalogue.read(sources, workers, report, progress)
         inventory = take_inventory(catalogue, with_volumes=True)
         if not inventory.kinds:
-            raise _no_scans(report)
+            raise _no_scans(catalogue, report)
         rules = rules or Rules()
         if not rules.channels:
             rules = with_channel(rules, inventory.leading_modalities()[0])
@@ -73,16 +80,25 @@ def preview(
             numbers = count(1)
             rules = with_labels(rules, catalogue, lambda _: f"rename_me_{next(numbers)}")
         patients = set()
-        for case, parts in reviewed_cases(catalogue, rules, report, progress):
-            patients.add(patient_of(case.first.series.info, rules))
+        people = People(rules, lambda *identifiers: ascii(identifiers))
+        for case, parts in reviewed_cases(catalogue, rules, report, progress, people):
+            patients.add(people.pseudonym_of(case.first.series.info))
             report.labelled += bool(parts)
             report.unlabelled += not parts
         report.patients = len(patients)
     return inventory, rules
 
 
-def _no_scans(report: Report) -> CannotImportError:
-    return CannotImportError(f"no DICOM scan found among {report.files} files; check the source")
+def _no_scans(catalogue: Catalogue, report: Report) -> CannotImportError:
+    """Return the error for a source without scans, and report what it holds instead."""
+    for study in catalogue:
+        for series in study.series:
+            report.unused.add(series_place(series), series.why_no_scan)
+        for drawing in study.drawings:
+            report.unused.add(drawing.place, "drawings without a scan; export them together with their images")
+    is_explained = report.unused.places or report.problems.places
+    remedy = ", for the reasons below" if is_explained else "; check the source"
+    return CannotImportError(f"no DICOM scan found among {report.files} files{remedy}")
 
 
 def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: Report) -> Rules:
@@ -97,7 +113,7 @@ def _complete(given: Rules | None, catalogue: Catalogue, state: State, report: R
     if not rules.channels:
         modalities = take_inventory(catalogue).leading_modalities()
         if not modalities:
-            raise _no_scans(report)
+            raise _no_scans(catalogue, report)
         if len(modalities) > 1:
             kinds = " and ".join(modalities)
             raise CannotImportError(f"the source has {kinds} alike; choose with --rules, which --dry-run drafts")
@@ -124,6 +140,10 @@ def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
     drawn = set()
     for study in catalogue:
         keys = {series.key for series in study.series}
+        for series in study.series:
+            if len(series.series_uids) > 1:  # 0.2 made a case of each slice
+                intact |= Counter(header.info.series_uid for header in series.headers)
+                keys |= series.series_uids
         intact |= {series.key: sum(not header.damage for header in series.headers) for series in study.series}
         intact |= {drawing.header.sop_uid: 1 for drawing in study.drawings if not drawing.damage}
         drawn |= keys if study.drawings else set()
@@ -156,6 +176,7 @@ def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[st
             report.problems.add(place, "a series occurs under two patient IDs, and only one is read; remove the other")
             continue
         seen.add(record.name)
+        output.note_content(record.name, case)
         earlier = output.state.get(record.name)
         if earlier and output.fits(earlier) and output.is_whole(earlier):
             is_same = earlier.fingerprint == record.fingerprint
@@ -190,11 +211,20 @@ def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None
     record = replace(output.record_of(task.case, task.parts), files=outcome.files)
     if outcome.label_failure:
         report.problems.add(place, f"{UNLABELLED}: {outcome.label_failure}")
-        record = replace(record, labels=[], fingerprint="")
+        record = replace(record, labels=[], fingerprint=READER)
     for note in outcome.notes:
         report.notes.add(place, note)
     earlier = output.state.get(record.name)
     if earlier and earlier.labels and earlier.rules == record.rules and earlier.inputs.keys() - record.inputs.keys():
         report.notes.add(place, "the labels replace those of an earlier drawing; to keep both, export them together")
+    if earlier and is_of_earlier_reader(earlier):
+        if output.is_as_staged(earlier, record):
+            output.state.put(record)
+            shutil.rmtree(task.folder)
+            report.changes["unchanged"] += 1
+            return
+        report.notes.add(
+            f"{record.name}: {place}", "a case of Fedward 0.2 was read again, and now has other voxels or labels"
+        )
     report.changes["updated" if earlier else "added"] += 1
     output.publish(record)

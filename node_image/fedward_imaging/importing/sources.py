@@ -22,8 +22,14 @@ OnProblem = Callable[[str, str], None]
 """Called with a path and the reason why it is not read."""
 
 
+def export_of(path: Path) -> Path:
+    """Return the folder of a DICOMDIR, which only lists the files of a disc, or else the path itself."""
+    return path.parent if path.stem.upper() == "DICOMDIR" and path.suffix != ".zip" and path.is_file() else path
+
+
 def list_sources(path: Path, on_problem: OnProblem) -> Iterator[Source]:
     """Yield every file, in a fixed order. Archives are read in place, so the paths in them are never written to."""
+    path = export_of(path)
     for file in _walk(path, on_problem) if path.is_dir() else [path]:
         if not os.access(file, os.R_OK):
             on_problem(str(file), "a file cannot be opened; correct its permissions, or the link to it")

@@ -36,7 +36,7 @@ class Record:
     Attributes:
         origin: the values of `COLUMNS`.
         inputs: the number of files of each series and drawing.
-        fingerprint: of everything that decides its voxels; empty if it is to be converted again.
+        fingerprint: of everything that decides its voxels; only the reader's version if it is to be converted again.
         rules: the digest of the rules.
         channels, labels: what its files mean; no labels if it is unlabelled.
         drawn: the labels that its drawings have.

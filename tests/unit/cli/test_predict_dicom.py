@@ -1,4 +1,4 @@
-"""`fedward predict` with DICOM in and DICOM-SEG out."""
+"""`fedward predict` with DICOM in and DICOM-SEG or RTSTRUCT out."""
 
 import hashlib
 import subprocess
@@ -59,11 +59,13 @@ def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsy
     assert seg.DeviceSerialNumber == hashlib.sha256((model / "model.safetensors").read_bytes()).hexdigest()
 
 
-def test_importing_the_seg_of_a_tilted_series_gives_the_same_voxels():
+@pytest.mark.parametrize("removed", ["rtstruct", "seg"])
+def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(removed):
     tilted = OBLIQUE.copy()
     tilted[:, 2] += 0.3 * tilted[:, 1]
     write_series("export/ct", IMAGE, tilted)
-    assert predict(untrained(), "export/ct", "--out=export/out") == 0
+    assert predict(untrained(), "export/ct", "--out=export/out", "--rtstruct") == 0
+    Path(f"export/out/ct_series1.{removed}.dcm").unlink()
     Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}")
     fedward = Path(sys.executable).with_name("fedward")
     subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml", "--state=state"], check=True)
@@ -74,18 +76,18 @@ def test_importing_the_seg_of_a_tilted_series_gives_the_same_voxels():
 
 
 def test_a_broken_series_fails_alone_and_scouts_and_previews_are_left_out():
-    write_series("export/good", IMAGE, **STUDY)
+    write_series("export/=1+1", IMAGE, **STUDY)
     write_series("export/scout", IMAGE[:, :, 0], ImageType=r"ORIGINAL\PRIMARY\LOCALIZER", **STUDY)
     Path(write_series("export/gap", IMAGE, **STUDY)[5].filename).unlink()
     Image.new("L", (8, 8)).save("export/preview.jpg")
     assert predict(untrained(), "export", "--out=out") == 1
     assert {path.name for path in Path("out").iterdir()} == {
-        "good_series1.nii.gz",
-        "good_series1.seg.dcm",
+        "=1+1_series1.nii.gz",
+        "=1+1_series1.seg.dcm",
         "volumes.csv",
     }
     notes = {row["case"]: row["note"] for row in table(Path("out"))}
-    assert set(notes) == {"gap_series1", "good_series1"}
+    assert set(notes) == {"gap_series1", "'=1+1_series1"}
     assert "slices are missing" in notes["gap_series1"]
 
 

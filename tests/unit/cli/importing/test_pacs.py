@@ -65,6 +65,10 @@ class Proxy(BaseHTTPRequestHandler):
         server.paths.append(self.path)
         path = re.sub(r"limit=\d+", "limit=4", self.path)
         fault = server.fault(path) if self.headers["Authorization"] == "Bearer secret" else 401
+        if int(re.search(r"limit=(\d+)|$", self.path)[1] or 0) > 200:  # as Azure does
+            fault = 400
+        if re.search(r"/studies/[\d.]+/instances", path):  # optional, and absent at AWS
+            fault = 404
         if fault == "no paging":
             path = re.sub(r"offset=\d+", "offset=0", path)
         status, kind, body = send(server.orthanc, "GET", path, accept=self.headers["Accept"])
@@ -126,6 +130,14 @@ def test_an_incomplete_study_waits_for_the_next_run(pacs, orthanc, out):
     assert_labels(out, EXPECTED)
     others = [path for path in pacs.paths if "/instances/" in path and orthanc.last_slice not in path]
     assert len(others) == len(set(others)) == 11
+
+
+@pytest.mark.parametrize("status", [400, 406])
+def test_a_refusal_that_would_repeat_does_not_advise_another_run(pacs, status):
+    pacs.fault = lambda _: status
+    text = pacs.pull(code=2)
+    assert "export the studies as files" in text
+    assert "run again" not in text
 
 
 def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs):

@@ -1,6 +1,7 @@
 """Real files against their published answers, and against other readers."""
 
 import os
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -8,11 +9,13 @@ import pydicom
 import pytest
 import SimpleITK
 from scipy.ndimage import map_coordinates
-from tests.unit.imaging.dicom.reading import stack_in, structures_in, volume_in
+from tests.unit.imaging.dicom.reading import series_in, stack_in, structures_in, volume_in
 
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.headers import read_header
 from fedward_imaging.dicom.series import stored_values
+from fedward_imaging.dicom.stacks import select_stack
+from fedward_imaging.dicom.volumes import read_volume
 from fedward_imaging.io.reading import read_file
 
 BUNDLED = Path(pydicom.__file__).parent / "data/test_files"
@@ -36,6 +39,29 @@ def test_a_series_equals_its_reference(data, name):
     volume = volume_in(data / name / "dicom")
     np.testing.assert_allclose(volume.values, answer(data / name / "reference.nii.gz", volume.grid), atol=1e-3)
     assert not volume.notes
+
+
+@pytest.mark.parametrize(
+    "number", [f"{kind}_{each}" for kind, count in enumerate((1, 1, 6, 5, 3, 1)) for each in range(count)]
+)
+def test_each_reference_object_has_its_published_suv(data, number):
+    [structures] = map(structures_in, (data / f"dicom-suv/DRO_{number}").glob("RS/*"))
+    stack = stack_in(data / f"dicom-suv/DRO_{number}/PT")
+    volume = read_volume(stack)
+    # DRO_2_3 stores the three values as 5, 26 and 105, so one step is an SUV of 0.038.
+    tolerance = 0.038 if number == "2_3" else 0.005
+    inside = volume.values[structures.mask(structures.names[0], stack)]
+    np.testing.assert_allclose([inside.min(), np.median(inside), inside.max()], [0.2, 1, 4], atol=tolerance)
+    assert not volume.notes
+
+
+@pytest.mark.parametrize("name", ["examples_rgb_color", "examples_palette", "examples_jpeg2k"])
+def test_real_ultrasound_has_the_colours_that_itk_reads(name):
+    expected = SimpleITK.GetArrayFromImage(SimpleITK.ReadImage(BUNDLED / f"{name}.dcm"))[0]
+    expected = expected >> 8 if expected.itemsize == 2 else expected
+    stack = select_stack(series_in(BUNDLED / f"{name}.dcm"), crop=False)
+    for colour in range(3):
+        assert np.array_equal(read_volume(replace(stack, colour=colour)).values[:, :, 0].T, expected[..., colour])
 
 
 def test_a_lost_block_in_a_jpeg_is_noticed(data, tmp_path):

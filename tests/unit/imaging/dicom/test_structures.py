@@ -1,4 +1,4 @@
-"""Masks from SEG and RTSTRUCT, and the DICOM-SEG that is written."""
+"""Masks from SEG and RTSTRUCT, and the files of both kinds that are written."""
 
 import shutil
 import subprocess
@@ -7,11 +7,12 @@ from pathlib import Path
 import highdicom
 import numpy as np
 import pytest
-from hack.dicom_files import save, write_rtstruct, write_seg, write_series
+from hack.dicom_files import decimals, item, save, write_rtstruct, write_seg, write_series
 from tests.unit.imaging.dicom.reading import OBLIQUE, stack_in, structures_in
 
 from fedward_imaging.dicom import seg_writing
 from fedward_imaging.dicom.errors import DicomError
+from fedward_imaging.dicom.rtstruct_writing import write_rtstruct as write_prediction
 
 RING = np.zeros((13, 11, 6), bool)
 RING[1:9, :8, 1:4] = True
@@ -149,3 +150,105 @@ def test_a_written_seg_conforms_to_the_standard(tmp_path, written):
     report = subprocess.run(["dciodvfy", tmp_path / "seg"], capture_output=True, text=True, errors="replace").stderr
     assert "Segmentation" in report.splitlines()
     assert "Error" not in report, report
+
+
+NOISE = np.random.default_rng(0).random((24, 24, 3)) < (0.2, 0.55, 0.85)
+"""Single pixels, lines, holes and islands in holes."""
+SQUARE_PIXELS = OBLIQUE @ np.diag([1, 0.8 / 1.1, 1, 1])
+ALGORITHM = seg_writing.Algorithm("1.0", "ab" * 32)
+
+
+@pytest.mark.filterwarnings("ignore:'FileDataset.is_:DeprecationWarning")
+@pytest.mark.parametrize(("affine", "approximate"), [(SQUARE_PIXELS, True), (SQUARE_PIXELS, False), (OBLIQUE, True)])
+def test_contours_of_rt_utils_give_the_mask_that_it_was_given(tmp_path, affine, approximate):
+    from rt_utils import RTStructBuilder
+
+    write_series(tmp_path / "ct", NOISE, affine)
+    file = RTStructBuilder.create_new(str(tmp_path / "ct"))
+    file.add_roi(NOISE.transpose(1, 0, 2), name="noise", approximate_contours=approximate)
+    file.save(str(tmp_path / "labels.dcm"))
+    structures = structures_in(tmp_path / "labels.dcm")
+    assert np.array_equal(structures.mask("noise", stack_in(tmp_path / "ct")), NOISE)
+    assert bool(structures.notes) == (affine is OBLIQUE)
+
+
+@pytest.mark.filterwarnings("ignore:'FileDataset.is_:DeprecationWarning")
+def test_contours_that_an_early_rt_utils_rounded_to_millimetres_are_read_as_it_reads_them(tmp_path):
+    from rt_utils import RTStructBuilder
+
+    box = np.zeros(NOISE.shape, bool)
+    box[3:17, 5:20, 1] = True
+    write_series(tmp_path / "ct", box, np.diag([0.7, 0.7, 3, 1]))
+    file = RTStructBuilder.create_new(str(tmp_path / "ct"))
+    file.add_roi(box.transpose(1, 0, 2), name="box")
+    [contour] = file.ds.ROIContourSequence[0].ContourSequence
+    contour.ContourData = np.rint(contour.ContourData).tolist()
+    file.save(str(tmp_path / "labels.dcm"))
+    mask = structures_in(tmp_path / "labels.dcm").mask("box", stack_in(tmp_path / "ct"))
+    assert np.array_equal(mask, file.get_roi_mask_by_name("box").transpose(1, 0, 2))
+
+
+def draw_boxes(folder, boxes, kind="CLOSED_PLANAR"):
+    """Read back rectangles (left, top, right, bottom) in pixels; return the slice and the notes."""
+    series = write_series(folder / "ct", np.zeros((30, 30, 1)))
+    file = write_rtstruct(folder / "labels", series, {"boxes": np.zeros((30, 30, 1))})
+    outlines = [[(a, b, 0), (c, b, 0), (c, d, 0), (a, d, 0)] for a, b, c, d in boxes]
+    file.ROIContourSequence[0].ContourSequence = [
+        item(ContourGeometricType=kind, NumberOfContourPoints=4, ContourData=decimals(np.negative(outline)))
+        for outline in outlines
+    ]
+    save(file)
+    structures = structures_in(folder / "labels")
+    return structures.mask("boxes", stack_in(folder / "ct")), structures.notes
+
+
+@pytest.mark.parametrize(
+    ("boxes", "kind", "pixels", "has_note"),
+    [
+        ([(4, 4, 8, 8)], "CLOSED_PLANAR", 25, False),
+        ([(4, 3.5, 8, 8.5)], "CLOSED_PLANAR", 20, False),
+        ([(0.5, 0.5, 10.5, 10.5), (5.5, 0.5, 15.5, 10.5)], "CLOSED_PLANAR", 150, True),
+        ([(0.5, 0.5, 10.5, 10.5), (5.5, 0.5, 15.5, 10.5)], "CLOSEDPLANAR_XOR", 100, False),
+        ([(0.5, 0.5, 10.5, 10.5), (5.5, 0.5, 15.5, 10.5), (1.5, 1.5, 3.5, 3.5)], "CLOSED_PLANAR", 146, True),
+        ([(0.5, 0.5, 10.5, 10.5), (10.5, 10.5, 0.5, 0.5)], "CLOSED_PLANAR", 100, False),
+    ],
+    ids=["traced", "centres on two sides keep the area", "crossing", "xor", "crossing with a hole", "repeated"],
+)
+def test_outlines_enclose_what_was_drawn(tmp_path, boxes, kind, pixels, has_note):
+    mask, notes = draw_boxes(tmp_path, boxes, kind)
+    assert (mask.sum(), bool(notes)) == (pixels, has_note)
+
+
+def test_an_outline_that_may_be_a_hole_or_a_second_version_is_refused(tmp_path):
+    with pytest.raises(DicomError, match="nearly inside"):
+        draw_boxes(tmp_path, [(0.5, 0.5, 20.5, 20.5), (1.5, 0.5, 21.5, 20.5)])
+
+
+def test_a_written_rtstruct_gives_the_same_masks_on_import_and_conforms(tmp_path, written):
+    series, _, on_grid = written
+    stack = stack_in(tmp_path / "scan")
+    if series[0].Modality == "DX":
+        with pytest.raises(DicomError, match="DICOM-SEG"):
+            write_prediction(tmp_path / "rtstruct", stack, on_grid, ALGORITHM)
+        return
+    write_prediction(tmp_path / "rtstruct", stack, on_grid, ALGORITHM)
+    structures = structures_in(tmp_path / "rtstruct")
+    assert structures.is_automatic
+    for name, mask in on_grid:
+        assert np.array_equal(structures.mask(name, stack), mask)
+    if not shutil.which("dciodvfy"):
+        pytest.skip("install dicom3tools")
+    checked = subprocess.run(["dciodvfy", tmp_path / "rtstruct"], capture_output=True, text=True, errors="replace")
+    assert "RTStructureSet" in checked.stderr.splitlines()
+    assert "Error" not in checked.stderr, checked.stderr
+
+
+def test_a_written_rtstruct_gives_the_same_mask_in_rt_utils(tmp_path):
+    from rt_utils import RTStructBuilder
+
+    write_series(tmp_path / "ct", NOISE, SQUARE_PIXELS)
+    stack = stack_in(tmp_path / "ct")
+    write_prediction(tmp_path / "labels", stack, [("noise", NOISE)], ALGORITHM)
+    file = RTStructBuilder.create_from(str(tmp_path / "ct"), str(tmp_path / "labels"))
+    assert np.array_equal(file.get_roi_mask_by_name("noise").transpose(1, 0, 2), NOISE)
+    assert np.array_equal(structures_in(tmp_path / "labels").mask("noise", stack), NOISE)

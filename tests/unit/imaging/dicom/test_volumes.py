@@ -256,3 +256,62 @@ def test_pet_without_suv_is_read_only_on_request(tmp_path, attributes):
     with pytest.raises(DicomError, match="SUV"):
         volume_in(tmp_path)
     assert np.array_equal(read_volume(stack_in(tmp_path), suv=False).values, VALUES)
+
+
+@pytest.mark.parametrize(
+    ("attributes", "has_note"),
+    [
+        ({"SeriesTime": "150000", "AcquisitionTime": "100500", "FrameReferenceTime": 329_990}, False),
+        ({"SeriesTime": "094000", "AcquisitionTime": "100000", "FrameReferenceTime": 29_990}, True),
+        ({"AcquisitionTime": lambda index: f"10{index}000", "FrameReferenceTime": 30_000}, False),
+    ],
+    ids=["series time overwritten", "series opened early", "each bed counts from its own start"],
+)
+def test_the_times_of_frames_give_the_start_of_a_pet(tmp_path, attributes, has_note):
+    write_pet(tmp_path, ActualFrameDuration=60_000, **attributes)
+    volume = volume_in(tmp_path)
+    np.testing.assert_allclose(volume.values, VALUES / 1000, rtol=1e-4)
+    assert bool(volume.notes) == has_note
+
+
+def test_each_bed_of_an_uncorrected_pet_has_its_own_decay(tmp_path):
+    write_pet(tmp_path, DecayCorrection="NONE", ActualFrameDuration=1, AcquisitionTime=lambda i: f"1{i // 3}0000")
+    np.testing.assert_allclose(volume_in(tmp_path).values, VALUES / 1000 * (1, 1, 1, 2, 2, 2), rtol=1e-5)
+
+
+@pytest.mark.parametrize(
+    ("measure", "sex", "kilograms"),
+    [("LBM", "M", 57.8), ("LBMJAMES128", "F", 51.22), ("LBMJANMA", "M", 55.857), ("IBW", "F", 66.43)],
+)
+def test_suv_by_lean_or_ideal_weight_becomes_suv_by_weight(tmp_path, measure, sex, kilograms):
+    write_pet(tmp_path, Units="GML", SUVType=measure, PatientSex=sex, PatientSize=1.75)
+    np.testing.assert_allclose(volume_in(tmp_path).values, VALUES * 70 / kilograms, rtol=1e-4)
+
+
+def test_a_private_attribute_is_found_by_its_creator(tmp_path):
+    for b_value in (50, 1400):
+        for image in write_series(tmp_path, VALUES + b_value, modality="MR", **ONE_SERIES):
+            image.private_block(0x19, "AN ARCHIVE", create=True).add_new(0x0C, "IS", 7)
+            image.private_block(0x19, "SIEMENS MR HEADER", create=True).add_new(0x0C, "IS", b_value)
+            save(image)
+    assert np.array_equal(volume_in(tmp_path, bValue=1400).values, VALUES + 1400)
+
+
+@pytest.mark.parametrize("wanted", [0, "none"])
+def test_images_without_a_b_value_beside_weighted_ones_have_b_0(tmp_path, wanted):
+    write_series(tmp_path, VALUES, modality="MR", **ONE_SERIES)
+    write_series(tmp_path, VALUES + 1, modality="MR", DiffusionBValue=1500, **ONE_SERIES)
+    assert np.array_equal(volume_in(tmp_path, bValue=wanted).values, VALUES)
+
+
+def test_an_inverse_presentation_is_inverted_with_a_note(tmp_path):
+    bits = {"PixelRepresentation": 0, "BitsStored": 12}
+    write_series(tmp_path, np.array([[1, 4095]]), modality="DX", PresentationLUTShape="INVERSE", **bits)
+    volume = volume_in(tmp_path)
+    assert volume.values.ravel().tolist() == [4094, 0]
+    assert "inverted" in volume.notes[0]
+
+
+def test_single_images_that_lie_far_apart_are_not_joined(tmp_path):
+    write_at(tmp_path, [0, 16, 32], SeriesInstanceUID=lambda index: f"1.2.{index}", SliceThickness=8)
+    assert len(group_series(map(read_header, tmp_path.iterdir()))) == 3

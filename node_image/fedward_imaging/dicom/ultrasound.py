@@ -1,0 +1,62 @@
+"""The part of an ultrasound picture that shows the patient, and the size of its pixels."""
+
+from __future__ import annotations
+
+import math
+from typing import NamedTuple
+
+from fedward_imaging.dicom.attributes import Attributes
+
+_CENTIMETRES = 3
+_TWO_DIMENSIONAL = 1
+_CORNERS = ("RegionLocationMinX0", "RegionLocationMinY0", "RegionLocationMaxX1", "RegionLocationMaxY1")
+
+
+class Box(NamedTuple):
+    """Pixels of a picture; `right` and `bottom` lie just outside."""
+
+    left: int
+    top: int
+    right: int
+    bottom: int
+
+
+def image_box(file: Attributes) -> Box | None:
+    """Return the box around all image regions; None if there is none, or if the picture has since been resized."""
+    boxes = []
+    for region in _image_regions(file):
+        left, top, right, bottom = map(region.integer, _CORNERS)
+        # Scanners differ in whether the last pixel belongs to the region.
+        if not (0 <= left < right <= file.integer("Columns") and 0 <= top < bottom <= file.integer("Rows")):
+            return None
+        boxes.append((left, top, min(right + 1, file.integer("Columns")), min(bottom + 1, file.integer("Rows"))))
+    if not boxes:
+        return None
+    lefts, tops, rights, bottoms = zip(*boxes, strict=True)
+    return Box(min(lefts), min(tops), max(rights), max(bottoms))
+
+
+def pixel_spacing(file: Attributes) -> tuple[float, ...]:
+    """Return the millimetres between rows and between columns, if all image regions agree in them."""
+    sizes = [
+        (10 * abs(region.number("PhysicalDeltaY") or 0), 10 * abs(region.number("PhysicalDeltaX") or 0))
+        for region in _image_regions(file)
+        if _has_lengths(region)
+    ]
+    if not sizes or not all(sizes[0]) or any(math.dist(size, sizes[0]) > 0.01 * sizes[0][0] for size in sizes):
+        return ()
+    return sizes[0]
+
+
+def _image_regions(file: Attributes) -> list[Attributes]:
+    """Leave out Doppler spectra, M-mode, curves and scales."""
+    return [
+        region
+        for region in file.items("SequenceOfUltrasoundRegions")
+        if region.integer("RegionSpatialFormat") == _TWO_DIMENSIONAL
+        or ("RegionSpatialFormat" not in region and _has_lengths(region))
+    ]
+
+
+def _has_lengths(region: Attributes) -> bool:
+    return region.integer("PhysicalUnitsXDirection") == region.integer("PhysicalUnitsYDirection") == _CENTIMETRES

@@ -1,0 +1,130 @@
+"""Decide which of a case's images each structure of a drawing was drawn on, so that it lands on no other."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+
+from fedward_imaging.dicom.references import Images
+from fedward_imaging.dicom.series import Series
+from fedward_imaging.dicom.stacks import Address, Stack, addresses, choices
+from fedward_imaging.dicom.structures import read_structures
+from fedward_imaging.importing.catalogue import Drawing
+
+_MOVING = ("orientation", "acquisition", "timePoint")
+"""Volumes that differ in these show the body at other times. Echoes, b-values and components come from one pass."""
+_BY_POSITION = "if nothing moves between them, set drawnOn: frameOfReference"
+
+
+@dataclass(slots=True)
+class Placement:
+    """The structures of a drawing, as one case sees them.
+
+    Attributes:
+        names: for each of the case's stacks, those that label it.
+        doubts: why others cannot be placed, by name.
+        elsewhere: those that were drawn on other series only.
+    """
+
+    names: list[list[str]]
+    doubts: dict[str, str] = field(default_factory=dict)
+    elsewhere: set[str] = field(default_factory=set)
+
+
+@lru_cache(maxsize=8)
+def sources_of(drawing: Drawing) -> dict[str, frozenset[Images]]:
+    """Return the source images of each contour or frame, by structure. Few studies need them, and they are slow."""
+    structures = read_structures(drawing.header)
+    return {name: structures.drawn_on(name) for name in drawing.names}
+
+
+def place(
+    drawing: Drawing, stacks: Sequence[Stack], others: Sequence[Series], *, has_rivals: bool, by_position: bool
+) -> Placement:
+    """Sort a drawing's structures.
+
+    Args:
+        drawing: belongs to a case.
+        stacks: those of the case whose series it belongs to.
+        others: further series that it references.
+        has_rivals: it references other cases too.
+        by_position: the rules accept contours from other images.
+    """
+    placement = Placement([[] for _ in stacks])
+    is_plain = len(stacks) == 1 and not others and not _has_several_volumes(stacks[0])
+    if is_plain or stacks[0].series.is_picture:  # the frames of a SEG find their own pictures
+        placement.names[0] += drawing.names
+        return placement
+    volumes = _Volumes(stacks, others)
+    for name, referenced in sources_of(drawing).items():
+        sources = [known for images in referenced if (known := images & volumes.known)]
+        index = volumes.holding(sources)
+        if index is None and (by_position or not (sources or has_rivals or volumes.moving)):
+            index = 0
+        if index is not None:
+            placement.names[index].append(name)
+        elif sources and all(images <= volumes.foreign for images in sources):
+            placement.elsewhere.add(name)
+        else:
+            placement.doubts[name] = volumes.explain(name, sources)
+    return placement
+
+
+def _has_several_volumes(stack: Stack) -> bool:
+    frames = sum(len(header.frames) for header in stack.series.headers)
+    return frames > len(stack.slices) and bool(choices(stack.series))
+
+
+class _Volumes:
+    """The volumes of the series that a drawing references."""
+
+    def __init__(self, stacks: Sequence[Stack], others: Sequence[Series]) -> None:
+        self._stacks = stacks
+        self._addresses = [addresses(stack.series) for stack in stacks]
+        self._own = [
+            _moving_part(next(iter(found.get(min(stack.images), [()]))))
+            for stack, found in zip(stacks, self._addresses, strict=True)
+        ]
+        self.moving = any(self._own)
+        self.foreign = frozenset(
+            (header.sop_uid, frame.index) for series in others for header in series.headers for frame in header.frames
+        )
+        # An image whose UID several volumes have shows nothing.
+        distinct = {image for found in self._addresses for image, places in found.items() if len(places) == 1}
+        self.known = self.foreign | distinct
+
+    def holding(self, sources: list[Images]) -> int | None:
+        """Return the stack on which all contours lie, or else one that was acquired together with their images."""
+        if not sources:
+            return None
+        for index, stack in enumerate(self._stacks):
+            if not any(map(stack.images.isdisjoint, sources)):
+                return index
+        for index in range(len(self._stacks)):
+            if all(self._is_simultaneous(index, images) for images in sources):
+                return index
+        return None
+
+    def explain(self, name: str, sources: list[Images]) -> str:
+        """Return why a structure cannot be placed, with the remedy."""
+        if not sources:
+            return f'the drawing does not say on which of several volumes "{name}" was drawn; {_BY_POSITION}'
+        for index, found in enumerate(self._addresses):
+            drawn = [_moving_part(place) for images in sources for place in found.get(min(images), ())]
+            if len(drawn) == len(sources) and all(each == drawn[0] for each in drawn):
+                key = next(key for key, value in drawn[0].items() if self._own[index].get(key, value) != value)
+                return (
+                    f'"{name}" was drawn on another {key} than the selected one; select {{{key}: drawn}}, or leave '
+                    f"the structure out of labels; {_BY_POSITION}"
+                )
+        return f'"{name}" is drawn on several volumes or series; export the contours of each under their own name'
+
+    def _is_simultaneous(self, index: int, images: Images) -> bool:
+        own = self._own[index]
+        places = [_moving_part(place) for image in images for place in self._addresses[index].get(image, ())]
+        return any(all(own.get(key, value) == value for key, value in place.items()) for place in places)
+
+
+def _moving_part(address: Address) -> dict[str, str | float]:
+    return {key: value for key, value in address if key in _MOVING}

@@ -1,0 +1,62 @@
+"""Decide which files are one examination, although their Study Instance UIDs differ."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+
+from fedward_imaging.dicom.headers import Header, SeriesInfo
+from fedward_imaging.dicom.series import Series
+from fedward_protocol.datasets.identifiers import loose
+
+
+def study_key(info: SeriesInfo) -> str:
+    """Return what the files of a study share."""
+    return ascii((loose(info.patient_id), info.study_uid or info.series_uid))
+
+
+def sitting_key(info: SeriesInfo) -> str:
+    """Return what scans share for which the patient lay still, or "" if they have no frame of reference."""
+    return ascii((loose(info.patient_id), info.study_date, info.frame_of_reference)) if info.frame_of_reference else ""
+
+
+def kind_key(info: SeriesInfo) -> str:
+    """Return what a repeated scan shares with the first."""
+    return ascii((info.modality, info.description))
+
+
+def complement_each_other(kinds: Collection[Collection[str]]) -> bool:
+    """Return whether the studies of one sitting, given by the kinds of their series, are parts like PET and CT.
+
+    Studies that repeat a kind are visits, or even patients, to which a program has given one frame of reference.
+    """
+    return len(set().union(*kinds)) == sum(map(len, kinds))
+
+
+def are_one_volume(parts: Collection[Sequence[Header]]) -> bool:
+    """Return whether the parts of a series that lie in different studies belong together, and are no repetitions."""
+    frames = [[frame for header in part for frame in header.frames if frame.is_cross_section] for part in parts]
+    if not any(frames):
+        return False
+    if all(len(own) <= 1 for own in frames):
+        return True
+    positions = [{frame.position for frame in own} for own in frames]
+    are_disjoint = len(set().union(*positions)) == sum(map(len, positions))
+    return are_disjoint and len({sitting_key(header.info) for part in parts for header in part}) == 1
+
+
+def group_studies(series: Iterable[Series]) -> list[list[Series]]:
+    """Sort series into examinations, as the catalogue does for an export that does not fit into memory."""
+    studies: dict[str, list[Series]] = defaultdict(list)
+    sittings: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+    for each in series:
+        sitting = sitting_key(each.info)
+        study = study_key(each.info) if each.info.study_uid or not sitting else sitting
+        studies[study].append(each)
+        if sitting and each.info.kind == "image":
+            sittings[sitting][study].add(kind_key(each.info))
+    for kinds in sittings.values():
+        keys = [key for key in kinds if key in studies]
+        if keys and complement_each_other(kinds.values()):
+            studies[keys[0]] = [each for key in keys for each in studies.pop(key)]
+    return list(studies.values())

@@ -1,0 +1,44 @@
+"""A data set and a state that version 0.2 wrote."""
+
+import subprocess
+
+import numpy as np
+from hack.dicom_files import decimals, save, write_rtstruct
+from tests import releases
+from tests.unit.cli.importing.exports import LIVER, assert_labels, scans, write_study
+
+from fedward_imaging.datasets.dataset import find_cases
+
+
+def trace_through_centres(path, series):
+    """Draw LIVER as rt-utils does."""
+    drawing = write_rtstruct(path, series, {"Liver": LIVER})
+    for contour, image in zip(drawing.ROIContourSequence[0].ContourSequence, series[1:4], strict=True):
+        corners = np.array([(1, 2, 0), (6, 2, 0), (6, 6, 0), (1, 6, 0)]) * (-1.5, -2, 0) + image.ImagePositionPatient
+        contour.update({"ContourData": decimals(corners), "NumberOfContourPoints": 4})
+    save(drawing)
+
+
+def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(run, source, out, tmp_path):
+    write_study(source, 1, {"Liver": LIVER})
+    trace_through_centres(source / "2/drawing", write_study(source, 2))
+    write_study(source, 3, StudyInstanceUID=lambda index: f"1.2.{index}")
+    write_study(source, 4, SeriesInstanceUID=lambda index: f"1.3.{index}")
+    state = ("--state", tmp_path / "old-state")
+    command = [*releases.FEDWARD, "data", "import", source, out, *state, "--workers=1"]
+    subprocess.run(command, env=releases.environment("e22cf7d8"), check=True, capture_output=True)
+    assert np.count_nonzero(scans(out)[2].labels) < LIVER.sum()
+    names = {case.name for case in find_cases(out).cases}
+
+    write_study(tmp_path / "later", 5, {"Liver": LIVER}, PatientID="id-1")
+    text = run(*state, source=tmp_path / "later")
+    assert "note (12): a case is still as Fedward 0.2 read it" in text
+    assert "3 labelled and 10 unlabelled cases of 4 patients" in text
+
+    text = run(*state)
+    assert "8 removed, 1 unchanged, 3 updated" in text
+    assert "note (3): a case of Fedward 0.2 was read again" in text
+    assert "still as Fedward 0.2" not in text
+    assert_labels(out, {number: {"liver": LIVER} for number in (1, 2, 5)})
+    assert names < {case.name for case in find_cases(out).cases}
+    assert "4 unchanged" in run(*state)
