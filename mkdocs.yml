@@ -8,6 +8,7 @@ validation:
 markdown_extensions: [admonition, tables, toc, pymdownx.superfences]
 nav:
   - Home: index.md
+  - Install: installation.md
   - Tutorials:
       - From scans to a prediction: tutorial.md
       - On a cluster: tutorial-cluster.md
@@ -22,7 +23,7 @@ nav:
       - Training programs: training-programs.md
       - Debug, edit and run again: daily-work.md
       - Jobs: researcher.md
-      - Large models: large-models.md
+      - Large models and slow links: large-models.md
   - Results:
       - Evaluation: evaluation.md
       - Reports: reports.md
@@ -32,9 +33,10 @@ nav:
   - Administrators:
       - Run a hub: hub-admin.md
       - Run a site: hospital-admin.md
+      - Which patients a job uses: cohorts.md
       - One server without Kubernetes: one-server.md
       - GPUs: gpus.md
-      - Slow links and many sites: links.md
+      - Several jobs: queue.md
       - Upgrade: upgrading.md
       - Images: images.md
       - Monitoring: monitoring.md
@@ -44,6 +46,7 @@ nav:
       - Threat model: threat-model.md
       - Privacy: privacy.md
   - Reference:
+      - Glossary: glossary.md
       - Custom resources: reference/resources.md
       - Commands: reference/commands.md
       - Python API: reference/python.md
