@@ -53,7 +53,7 @@ process: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m process
 cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
-installs: setup ## install each extra in an empty environment; train and predict with the newest dependencies
+installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
 	@$(BIN)/pytest -q tests/installs.py
 gpu: setup      ## train and predict on this machine's GPU; fails without one
 	@$(BIN)/python -m fedward_node.trainer gpu

@@ -24,6 +24,7 @@ _TABLE = "meta.csv"
 _TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
 _LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
 _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
+_ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
@@ -162,9 +163,14 @@ def _follow_table(path: Path, cases: Sequence[Case]) -> Sequence[Case]:
     return _with_found_sides(cases, sides, "")
 
 
+def _declares_split(line: str) -> bool:
+    """Return whether a line is the header of a split, even a misspelt one, and no row that mentions a split bolus."""
+    return bool(_SPLIT_COLUMN.search(line) or ("split" in line.lower() and _ID_COLUMN.search(line)))
+
+
 def _read_table(path: Path) -> dict[str, str]:
     lines = read_text(path, Reason.MALFORMED).splitlines()
-    start = next((number for number, line in enumerate(lines) if _SPLIT_COLUMN.search(line)), None)
+    start = next((number for number, line in enumerate(lines) if _declares_split(line)), None)
     if start is None:
         return {}
     form = f'{_TABLE} must give each "image_id" one "split": train, val or test'

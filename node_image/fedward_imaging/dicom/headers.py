@@ -271,8 +271,11 @@ def _content(file: Attributes) -> Content:
         return "raw"
     if file.text("Modality") != "CT":
         return "image"
-    unit = functional_groups(file)[0]["PixelValueTransformationSequence"].text("RescaleType").upper()
-    return "image" if _HOUNSFIELD.fullmatch(unit) and _MAP_TYPES.isdisjoint(file.words("ImageType")) else "map"
+    groups = functional_groups(file)[0]
+    unit = groups["PixelValueTransformationSequence"].text("RescaleType").upper()
+    mapped = groups["RealWorldValueMappingSequence"].first("MeasurementUnitsCodeSequence").text("CodeValue")
+    has_other_unit = not _HOUNSFIELD.fullmatch(unit) or mapped not in ("", "1", "HU", "[hnsf'U]")
+    return "map" if has_other_unit or not _MAP_TYPES.isdisjoint(file.words("ImageType")) else "image"
 
 
 def _created(file: Attributes) -> str:

@@ -247,8 +247,12 @@ def _labelled_images(drawings: Sequence[Drawing], rules: Rules) -> Images:
         for name in drawing.names:
             if matches(patterns, name) and not rules.omits(name):
                 with suppress(DicomError):  # reported when the drawing is placed
-                    images.update(*sources_of(drawing)[name])
+                    images |= frozenset().union(*sources_of(drawing)[name]) or _listed_images(drawing)
     return frozenset(images)
+
+
+def _listed_images(drawing: Drawing) -> Images:
+    return frozenset((sop_uid, 0) for sop_uid in (drawing.references.sop_uids if drawing.references else ()))
 
 
 def _sources(drawing: Drawing, study: Study, rules: Rules) -> tuple[list[Series], bool]:

@@ -84,7 +84,7 @@ class Pacs:
     def _instances(self, study: str) -> list[tuple[str, str]]:
         """Return the series and instance UIDs, with the searches that PS3.18 requires of every server."""
         expected = self._request(partial(_count_instances, study))
-        series, is_whole = self._all_pages(partial(_list_series, study))
+        series, is_whole = self._all_pages(partial(_list_series, study)) if expected is not None else (set(), True)
         if not series:
             raise _StudyError("the PACS has no such study; check its Study Instance UID")
         found: set[tuple[str, str]] = set()
@@ -94,7 +94,7 @@ class Pacs:
             found.update((uid, instance) for instance in instances)
             is_short = is_short or len(instances) < stated
             is_whole = is_whole and (has_ended or stated > 0)
-        if not found or is_short or len(found) < expected or not (is_whole or expected):
+        if not found or is_short or len(found) < (expected or 0) or not (is_whole or expected):
             raise _StudyError("the PACS does not list a study in full; raise its limit on results, or export files")
         return sorted(found)
 
@@ -191,9 +191,11 @@ def _wait_after(error: Any, attempt: int) -> float | None:
     return min(wait, _LONGEST_WAIT_SECONDS)
 
 
-def _count_instances(study: str, client: DICOMwebClient) -> int:
-    """Return how many files the server states for a study, or 0."""
+def _count_instances(study: str, client: DICOMwebClient) -> int | None:
+    """Return how many files the server states for a study: 0 if it states none, None if it lacks the study."""
     found = client.search_for_studies(search_filters={"StudyInstanceUID": study}, fields=[_INSTANCE_COUNT])
+    if not found:
+        return None
     return _count(found[0], _INSTANCE_COUNT) if len(found) == 1 else 0
 
 

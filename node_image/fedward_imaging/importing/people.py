@@ -115,7 +115,8 @@ class People:
             if known != own and (is_born_alike or not traits.contradicts(other)):
                 notes.add(place, _SPLIT)
         has_full_name = sum(map(str.isalpha, traits.name)) > 1
-        if traits.birth_date and has_full_name and not _INVENTED_NAME.search(loose(info.patient_name)):
+        is_telling = has_full_name and (traits.birth_date or identity[0] == "name")
+        if is_telling and not _INVENTED_NAME.search(loose(info.patient_name)):
             self._namesakes[traits.name, traits.birth_date].setdefault(own, place)
 
     def conclude(self, notes: Findings) -> None:

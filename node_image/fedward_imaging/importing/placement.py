@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -59,6 +60,7 @@ def place(
     volumes = _Volumes(stacks, others)
     for name, referenced in sources_of(drawing).items():
         sources = [known for images in referenced if (known := images & volumes.known)]
+        sources = sources or volumes.listed_by(drawing)
         index = volumes.holding(sources)
         if index is None and (by_position or not (sources or has_rivals or volumes.moving)):
             index = 0
@@ -92,7 +94,15 @@ class _Volumes:
         )
         # An image whose UID several volumes have shows nothing.
         distinct = {image for found in self._addresses for image, places in found.items() if len(places) == 1}
-        self.known = self.foreign | distinct
+        self.known = self.foreign | (distinct - self._whole_files())
+
+    def listed_by(self, drawing: Drawing) -> list[Images]:
+        """Return each image that a drawing lists as a whole, if they are all of one volume."""
+        for found in self._addresses:
+            listed = [image for image in found if drawing.references and image[0] in drawing.references.sop_uids]
+            if len({place for image in listed for place in found[image]}) == 1:
+                return [frozenset([image]) for image in listed]
+        return []
 
     def holding(self, sources: list[Images]) -> int | None:
         """Return the stack on which all contours lie, or else one that was acquired together with their images."""
@@ -119,6 +129,14 @@ class _Volumes:
                     f"the structure out of labels; {_BY_POSITION}"
                 )
         return f'"{name}" is drawn on several volumes or series; export the contours of each under their own name'
+
+    def _whole_files(self) -> set[tuple[str, int]]:
+        """Return the first frames of files with several volumes; a reference without a frame's number reads as such."""
+        places: dict[str, set[Address]] = defaultdict(set)
+        for found in self._addresses:
+            for (sop_uid, _), own in found.items():
+                places[sop_uid] |= own
+        return {(sop_uid, 0) for sop_uid, own in places.items() if len(own) > 1}
 
     def _is_simultaneous(self, index: int, images: Images) -> bool:
         own = self._own[index]

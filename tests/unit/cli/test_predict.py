@@ -20,7 +20,7 @@ pytestmark = pytest.mark.torch
 OLD_DELIVERY = """
 import sys
 from pathlib import Path
-from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_cli.local.monai_bundle import bundle_files
 from fedward_protocol.plan import Plan
 
 plan = Plan.model_validate_json(sys.stdin.read())

@@ -8,7 +8,7 @@ from pathlib import Path
 import highdicom
 import numpy as np
 import pytest
-from hack.dicom_files import write_series
+from hack.dicom_files import item, write_series
 from PIL import Image
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.trained_models import predict, table, voxels
@@ -98,3 +98,16 @@ def test_a_radiograph_gives_what_its_png_gives():
     Image.fromarray(picture.T).save("same.png")
     assert predict(untrained(("xray",), patch=[16, 16]), "chest.dcm", "same.png", "--out=out") == 0
     assert np.array_equal(label_map("out/chest.seg.dcm", series)[:, :, 0].T, Image.open("out/same.png"))
+
+
+def test_the_seg_of_an_ultrasound_picture_lies_on_its_uncropped_pixels():
+    picture = (IMAGE[:, :, 8] + 1200).astype(np.uint16)
+    right, bottom = np.add(picture.shape, 2).tolist()
+    corners = {"RegionLocationMinX0": 3, "RegionLocationMinY0": 3, "RegionLocationMaxX1": right}
+    regions = [item(RegionSpatialFormat=1, RegionLocationMaxY1=bottom, **corners)]
+    series = write_series("export", np.pad(picture, 3), modality="US", SequenceOfUltrasoundRegions=regions)
+    Path(series[0].filename).rename("thyroid.dcm")
+    Image.fromarray(picture.T).save("same.png")
+    assert predict(untrained(("us",), patch=[16, 16]), "thyroid.dcm", "same.png", "--out=out", "--rtstruct") == 0
+    assert np.array_equal(label_map("out/thyroid.seg.dcm", series)[:, :, 0].T, np.pad(Image.open("out/same.png"), 3))
+    assert "no RT Structure Set" in next(row["note"] for row in table(Path("out")) if row["case"] == "thyroid")

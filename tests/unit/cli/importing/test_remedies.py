@@ -8,6 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 from hack.dicom_files import item, save, write_rtstruct, write_seg, write_series
+from pydicom import dcmread
 from tests.unit.cli.importing.exports import (
     AFFINE,
     BESIDE,
@@ -52,6 +53,36 @@ def test_a_label_does_not_land_on_another_phase(run, source, out, write):
     assert_labels(out, {2: {"liver": LIVER}})
     run(rules="channels: {MR: {select: {timePoint: 1}}}\ndrawnOn: frameOfReference")
     assert_labels(out, {1: {"liver": LIVER}})
+
+
+def test_a_drawing_may_name_its_phase_only_in_its_list_of_images(run, source, out):
+    write_phases(source)
+    drawing = dcmread(source / "2/drawing")
+    images = [contour.ContourImageSequence.pop() for contour in drawing.ROIContourSequence[0].ContourSequence]
+    [study] = drawing.ReferencedFrameOfReferenceSequence[0].RTReferencedStudySequence
+    study.RTReferencedSeriesSequence[0].ContourImageSequence = images
+    save(drawing)
+    assert "select {timePoint: drawn}" in run(rules="channels: {MR: {select: {timePoint: 1}}}", code=1)
+    run(rules="channels: {MR: {select: {timePoint: drawn}}}")
+    assert_labels(out, {2: {"liver": LIVER}})
+
+
+def test_a_reference_to_a_whole_file_of_several_phases_does_not_mean_its_first(run, source, tmp_path):
+    slices = write_mr(tmp_path, 1, "cine", SOPInstanceUID="1.2.3")
+    write_rtstruct(source / "drawing", slices, {"Liver": LIVER})
+    file = slices[0]
+    file.NumberOfFrames = 2 * len(slices)
+    file.PixelData = np.dstack([voxels(1), voxels(2)]).T.astype("<i2").tobytes()
+    file.PerFrameFunctionalGroupsSequence = [
+        item(
+            PlanePositionSequence=[item(ImagePositionPatient=image.ImagePositionPatient)],
+            FrameContentSequence=[item(TemporalPositionIndex=phase)],
+        )
+        for phase in (1, 2)
+        for image in slices
+    ]
+    save(file, source / "cine")
+    assert "does not say on which" in run(rules="channels: {MR: {select: {timePoint: 1}}}", code=1)
 
 
 def test_a_label_serves_another_echo_of_the_same_pass(run, source, out):

@@ -255,6 +255,9 @@ def test_a_table_that_cannot_be_followed_is_refused_and_one_without_a_split_is_i
     write_table(nnunet(tmp_path, validation=entries(NAMES[:1])))
     with pytest.raises(RefusedError, match="split differently"):
         find_cases(tmp_path)
+    (tmp_path / "meta.csv").write_text("Image ID;official split\ncase0;val")
+    with pytest.raises(RefusedError, match="correct line 2"):
+        find_cases(tmp_path)
     (tmp_path / "meta.csv").write_text("image_id;protocol\ncase0;split bolus")
     assert split_of(tmp_path).validation == ["case0"]
 

@@ -64,6 +64,16 @@ def test_real_ultrasound_has_the_colours_that_itk_reads(name):
         assert np.array_equal(read_volume(replace(stack, colour=colour)).values[:, :, 0].T, expected[..., colour])
 
 
+@pytest.mark.parametrize("name", ["SC_rgb_jpeg_gdcm", "SC_rgb_dcmtk_+eb+cy+np", "SC_ybr_full_422_uncompressed"])
+def test_colours_in_jpeg_and_ybr_become_red_green_and_blue(tmp_path, name):
+    image = pydicom.dcmread(BUNDLED / f"{name}.dcm")
+    image.Modality = "US"
+    image.save_as(tmp_path / "picture")
+    colours = [read_volume(replace(stack_in(tmp_path), colour=colour)).values[:, :, 0].T for colour in range(3)]
+    expected = pydicom.dcmread(BUNDLED / "SC_rgb_rle.dcm").pixel_array  # the same colour bars, lossless
+    assert np.abs(np.dstack(colours) - expected).mean() < 5
+
+
 def test_a_lost_block_in_a_jpeg_is_noticed(data, tmp_path):
     content = bytearray(min((data / "dicom-vendors/jpeg_lossless/dicom").iterdir()).read_bytes())
     content[-20480:-16384] = bytes(4096)
