@@ -45,6 +45,8 @@ nav:
   - Security:
       - Threat model: threat-model.md
       - Privacy: privacy.md
+      - Cohorts and opt-outs: cohorts.md
+      - Review and approve jobs: approving.md
   - Reference:
       - Glossary: glossary.md
       - Custom resources: reference/resources.md

@@ -156,7 +156,9 @@ class Federation:
             crash,
         )
 
-    def start_site(self, name: str, crash: tuple[str, int] | None = None, token_days: int = 7) -> Operator:
+    def start_site(
+        self, name: str, crash: tuple[str, int] | None = None, token_days: int = 7, more: Sequence[str] = ()
+    ) -> Operator:
         """Start the operator of a site that has joined before."""
         token = make(
             self.hub,
@@ -168,9 +170,11 @@ class Federation:
         certificate = {"tls.crt": issued.cert_pem, "tls.key": issued.key_pem, "ca.crt": issued.ca_pem}
         make_secret(self.hospital, name, "fedward-hub-access", {"token": token.encode()})
         make_secret(self.hospital, name, "fedward-gateway-tls", certificate)
-        return self.start_invited_site(name, self.folder / "no invitation", crash)
+        return self.start_invited_site(name, self.folder / "no invitation", crash, more)
 
-    def start_invited_site(self, name: str, token: Path, crash: tuple[str, int] | None = None) -> Operator:
+    def start_invited_site(
+        self, name: str, token: Path, crash: tuple[str, int] | None = None, more: Sequence[str] = ()
+    ) -> Operator:
         """Start the operator of a site that may have to join first, with the file of its invitation's token."""
         return self._start(
             f"{name}-{len(self.running)}",
@@ -179,6 +183,7 @@ class Federation:
                 f"--kubeconfig={self.hospital.kubeconfig(f'operator-{name}')}",
                 *(f"--hub={self.hub_address}", f"--hub-ca={self._hub_ca}", f"--invitation={token}"),
                 *("--hub-server-name=localhost", "--trainer-image=example.org/trainer:1", "--gateway=gateway:8443"),
+                *more,
             ],
             crash,
         )

@@ -12,10 +12,14 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
+from pydantic import ValidationError
+
+from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import find, holds
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_SIDE
+from fedward_operator.site.terms import Objection, risks
 
 if TYPE_CHECKING:
     from kubernetes.aio.client.configuration import Configuration
@@ -93,6 +97,8 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     connected = find(conditions, "Connected") or {}
     if kind == "sitepolicy" and connected.get("status") == "True" and connected.get("message"):
         yield ObjectProblem(Level.WARNING, subject, "TokenShortened", connected["message"], command)
+    if kind == "sitepolicy":
+        yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
     sites = [site for site in status.get("sites") or () if site.get("reason")]
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:
@@ -103,6 +109,13 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     for site in sites:
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
+
+
+def _risks(policy: Object) -> list[Objection]:
+    try:
+        return list(risks(SitePolicySpec.model_validate(policy.get("spec"))))
+    except ValidationError:
+        return []  # its condition Ready says so
 
 
 def _bad(conditions: Sequence[Object]) -> list[Object]:

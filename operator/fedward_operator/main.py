@@ -125,6 +125,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--hub-server-name", default="kubernetes.default.svc", help="TLS server name of the hub's API server")
     add("--invitation", required=True, type=Path, help="file with the invitation's token; may be gone after joining")
     add("--gateway", required=True, metavar="HOST:PORT", help="where trainers reach the gateway")
+    add("--audit-log", metavar="HOST:PORT", help="where the operator reaches the gateway, to record decisions")
     add("--gateway-ca", default="fedward-federation-ca", help="ConfigMap whose ca.crt trainers trust")
     add("--storage-class", help="StorageClass of the trainers' claims if the policy has no stateVolume")
     for role in (hub, site):

@@ -106,7 +106,7 @@ def test_at_a_hospital_trainers_reach_only_the_gateway(case: str, hub_port: int,
         "trainer": "gateway:8443",
         "other-trainer": "gateway:8443",
         "gateway": f"dns:53 foreign-proxy:8443 hub:{hub_port} node-dns:53",
-        "site-operator": f"api-server:6443 dns:53 foreign-proxy:8443 hub:{hub_port} node-dns:53",
+        "site-operator": f"api-server:6443 dns:53 foreign-proxy:8443 gateway:8443 hub:{hub_port} node-dns:53",
         "site-check": "api-server:6443 dns:53 node-dns:53",
         "prometheus": "gateway:9090 site-operator:9090",
     }

@@ -65,3 +65,19 @@ def test_without_a_cluster_a_chart_is_rendered_the_same_whatever_kinds_exist(par
 
     assert run(*command, "--is-upgrade", *(f"--api-versions={kind}" for kind in kinds)) == text
     assert {line.strip() for line in text.splitlines() if "helm.sh/hook:" in line} == {"helm.sh/hook: test"}
+
+
+@pytest.mark.parametrize(
+    ("general", "own", "warnings"),
+    [
+        ({}, {}, 2),
+        ({"approval": "manual", "privacy": {"minCases": 5}}, {}, 0),
+        ({"approval": "manual"}, {"privacy": {"minCases": 5}}, 0),
+        ({"approval": "manual", "privacy": {"minCases": 5}}, {"approval": "automatic"}, 1),
+    ],
+)
+def test_the_notes_warn_of_a_policy_without_approval_or_min_cases(general, own, warnings):
+    values = json.dumps({"policy": {"datasets": [{"name": "liver", **own}], **general}})
+    command = ("install", "site", CHARTS["site"], "--dry-run=client", "--values", VALUES / "site/defaults.yaml")
+    notes = run(*command, "--values", "-", given=values).partition("NOTES:")[2]
+    assert notes.count("Warning: ") == warnings

@@ -14,7 +14,8 @@ from tests import releases
 
 from fedward_cli.local.processes import Ports, environment
 from fedward_cli.runs.folder import Folder
-from fedward_node.gateway.audit import verify
+from fedward_cli.study.audit_summary import Summary
+from fedward_node.gateway.audit import read_records, verify
 
 pytestmark = pytest.mark.process
 
@@ -75,3 +76,4 @@ def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path, encoding,
     after = verify(out.audit("north"), before.head)
     assert after.is_intact
     assert after.records > before.records > 0
+    assert sum(period.updates for period in Summary(read_records(out.audit("north"))).periods) == 2

@@ -7,11 +7,13 @@ policy:
     - name: brats
       format: brats2023
       volume: {persistentVolumeClaim: {claimName: brats-scans}}
+      # namespaces: [research]      # whose jobs at the hub may use it; all if left out
+      # until: "2027-12-31"         # the last day of your agreement
   approval: manual
   gpus: {resource: nvidia.com/gpu, count: 1}
   limits: {cpu: "8", memory: 32Gi}
   concurrency: 1
   # Add a budget, for example budget: {epsilon: 8.0}, to refuse updates of jobs without differential privacy.
   privacy:
-    minCases: 5      # no metric or count of fewer cases leaves
+    minCases: 5      # no metric or count of fewer patients leaves
     requiredFilters: [{name: normClip, maxNorm: 10.0}]

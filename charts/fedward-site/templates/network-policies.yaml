@@ -8,12 +8,18 @@
   egress:
     {{- include "fedward.toDNS" . | nindent 4 }}
     {{- include "fedward.toAPIServer" . | nindent 4 }}
+    # The gateway writes decisions and releases of statistics to the audit log.
+    - to:
+        - podSelector: {matchLabels: {fedward.io/component: gateway}}
+      ports:
+        - {protocol: TCP, port: 8443}
     {{- include "fedward.toHub" . | nindent 4 }}
 ---
 {{ include "fedward.networkPolicy" $gateway }}
   ingress:
     - from:
         - podSelector: {matchLabels: {fedward.io/component: trainer}}
+        - podSelector: {matchLabels: {fedward.io/component: site-operator}}
       ports:
         - {protocol: TCP, port: 8443}
     {{- include "fedward.fromScrapers" . | nindent 4 }}

@@ -32,6 +32,7 @@ spec:
             - {{ include "fedward.podTemplate" (dict "root" . "resources" (.Values.inspection).resources) | printf "--pod-template=%s" | quote }}
             # Kubernetes replaces the variable in the trainer's arguments, because trainers have no DNS.
             - --gateway=$$(FEDWARD_GATEWAY_SERVICE_HOST):8443
+            - --audit-log=fedward-gateway.{{ .Release.Namespace }}.svc:8443
             - --hub={{ include "fedward.hubAddress" . }}
             - --hub-ca=/etc/fedward/hub/ca.crt
             {{- include "fedward.deprecated.siteArguments" . | nindent 12 }}

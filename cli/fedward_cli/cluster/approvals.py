@@ -1,9 +1,11 @@
-"""`fedward approve`: approve a job at a hospital, or a site's certificate request at the hub."""
+"""Approve or decline a job at a hospital, and approve a site's certificate request at the hub."""
 
 from __future__ import annotations
 
 import base64
 import json
+import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
@@ -13,12 +15,23 @@ from pydantic import ValidationError
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find, kubectl, listed, within
 from fedward_operator import conditions
 from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.conditions.values import DECLINED
 from fedward_operator.diagnosis import printable
-from fedward_operator.naming import APPROVED, APPROVER, SIGNER, certificate_request, speaker
+from fedward_operator.naming import (
+    APPROVED,
+    APPROVER,
+    DECLINE_REASON,
+    DECLINER,
+    LABEL_SIDE,
+    SIGNER,
+    certificate_request,
+    speaker,
+)
 from fedward_operator.site.admission import approval_digest
 from fedward_protocol import pki
 
-_SITE_JOBS = "sitejobs.fedward.io"
+SITE_JOBS = "sitejobs.fedward.io"
+_OPERATOR_ACTS_S = 60.0
 _REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 _REQUESTS_PATH = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 
@@ -48,7 +61,7 @@ class Request:
 
 def pending_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Request]:
     """Return the SiteJobs that wait for an approval."""
-    found = listed(run, _SITE_JOBS, *within(namespace))
+    found = listed(run, SITE_JOBS, *within(namespace))
     admitted = [conditions.find((each.get("status") or {}).get("conditions") or (), "Admitted") or {} for each in found]
     return [
         _job_request(job)
@@ -63,18 +76,81 @@ def job_request(name: str, namespace: str | None, run: Kubectl = kubectl) -> Req
     Raises:
         ClusterError: there is no such SiteJob.
     """
-    found = find(run, _SITE_JOBS, name, namespace)
-    if found is None:
+    return _job_request(find_site_job(name, namespace, run))
+
+
+def find_site_job(name: str, namespace: str | None, run: Kubectl = kubectl) -> Object:
+    """Read a SiteJob by its own name, or by its job's: `liver` or `research/liver`.
+
+    Raises:
+        ClusterError: there is none, or several.
+    """
+    if "/" not in name and (found := find(run, SITE_JOBS, name, namespace)):
+        return found
+    every: list[Object] = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(namespace)]))["items"]
+    named = {"{namespace}/{name}".format(**each["spec"]["job"]): each for each in every}
+    matching = [job for job in named if name in (job, job.partition("/")[2])]
+    if not matching:
         raise ClusterError(f"there is no SiteJob {name}; fedward approve lists what waits")
-    return _job_request(found)
+    if len(matching) > 1:
+        raise ClusterError(f"several jobs are called {name}; name one of {', '.join(sorted(matching))}")
+    return named[matching[0]]
+
+
+def read_spec(found: Object) -> SiteJobSpec:
+    """Return a SiteJob's spec, or raise a ClusterError if it is of a newer release."""
+    try:
+        return SiteJobSpec.model_validate(found["spec"])
+    except ValidationError as error:
+        raise ClusterError(f"{found['metadata']['name']} is from a version that this command cannot read") from error
 
 
 def approve_job(request: Request, run: Kubectl = kubectl) -> None:
-    """Approve a SiteJob as it was shown; if it has changed since, the operator asks again."""
-    user = json.loads(run(["auth", "whoami", "-o", "json"]))["status"]["userInfo"]["username"]
-    annotations = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={user}")
+    """Approve a SiteJob as it was shown, also one that was declined; if it has changed, the operator asks again."""
+    approval = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={_user(run)}")
+    _annotate(request.found, (*approval, f"{DECLINER}-", f"{DECLINE_REASON}-"), run)
+
+
+def decline_job(request: Request, reason: str, run: Kubectl = kubectl) -> None:
+    """Refuse a SiteJob, and withdraw its approval. The researcher sees the reason.
+
+    Raises:
+        ClusterError: the cluster refused, or the site's operator would ignore this.
+    """
     namespace = request.found["metadata"]["namespace"]
-    run(["annotate", _SITE_JOBS, request.name, *annotations, "--overwrite", *within(namespace)])
+    if (request.found["metadata"].get("labels") or {}).get(LABEL_SIDE) == "hub":
+        raise ClusterError(f"{namespace} is at the hub; only the hospital can decline, in its own namespace")
+    refusal = (f"{DECLINER}={_user(run)}", f"{DECLINE_REASON}={reason}")
+    _annotate(request.found, (*refusal, f"{APPROVED}-", f"{APPROVER}-"), run)
+
+
+def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
+    """Wait until the site's operator has acted on a refusal.
+
+    Raises:
+        ClusterError: it has not; an operator of version 0.2 ignores refusals.
+    """
+    namespace = request.found["metadata"]["namespace"]
+    gives_up_at = time.monotonic() + _OPERATOR_ACTS_S
+    while time.monotonic() < gives_up_at:
+        found = find(run, SITE_JOBS, request.name, namespace)
+        admitted = conditions.find(((found or {}).get("status") or {}).get("conditions") or (), "Admitted") or {}
+        if found is None or admitted.get("reason") == DECLINED:
+            return
+        time.sleep(0.5)
+    raise ClusterError(
+        f"the refusal is stored, but the site's operator has not acted on it, so the job may still run; check that "
+        f"the operator runs and is of this release: fedward doctor -n {namespace}"
+    )
+
+
+def _user(run: Kubectl) -> str:
+    return str(json.loads(run(["auth", "whoami", "-o", "json"]))["status"]["userInfo"]["username"])
+
+
+def _annotate(found: Object, changes: Sequence[str], run: Kubectl) -> None:
+    metadata = found["metadata"]
+    run(["annotate", SITE_JOBS, metadata["name"], *changes, "--overwrite", *within(metadata["namespace"])])
 
 
 def pending_sites(run: Kubectl = kubectl) -> list[Request]:
@@ -119,10 +195,7 @@ def approve_site(request: Request, run: Kubectl = kubectl) -> None:
 
 def _job_request(found: Object) -> Request:
     name = found["metadata"]["name"]
-    try:
-        spec = SiteJobSpec.model_validate(found["spec"])
-    except ValidationError as error:
-        raise ClusterError(f"{name} is from a version that this command cannot read") from error
+    spec = read_spec(found)
     digest = approval_digest(spec)
     details = {
         "job": f"{spec.job.namespace}/{spec.job.name}",
@@ -134,7 +207,7 @@ def _job_request(found: Object) -> Request:
         "digest": digest,
     }
     annotations = found["metadata"].get("annotations") or {}
-    is_approved = annotations.get(APPROVED) == digest and APPROVER in annotations
+    is_approved = annotations.get(APPROVED) == digest and APPROVER in annotations and DECLINER not in annotations
     return Request(name, details, is_approved, found)
 
 

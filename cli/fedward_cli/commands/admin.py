@@ -1,8 +1,9 @@
-"""The commands for administrators of a hub or a hospital: `invite`, `revoke`, `approve`, `doctor`."""
+"""The commands for administrators: `review`, `approve`, `decline`, `invite`, `revoke`, `doctor`."""
 
 from __future__ import annotations
 
 from enum import StrEnum
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
@@ -28,26 +29,65 @@ class Role(StrEnum):
 
 
 HubNamespace = Annotated[str, typer.Option("--namespace", "-n", help="Namespace of the hub's release.")]
+SiteNamespace = Annotated[
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the SiteJob; kubectl's default if left out.")
+]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 
 
 def register(app: typer.Typer) -> None:
     """Add the commands to the program."""
-    for each in (approve, invite, doctor):
+    for each in (review, approve, decline, invite, doctor):
         app.command()(each)
     revoke = typer.Typer(no_args_is_help=True, help="Exclude a site from the federation, at the hub.")
     revoke.command("site")(revoke_site)
     app.add_typer(revoke, name="revoke")
 
 
+def review(
+    name: Annotated[str, typer.Argument(metavar="JOB | FILE", help="A job at this hospital, or a job's YAML file.")],
+    namespace: SiteNamespace = None,
+    html: Annotated[Path | None, typer.Option(metavar="FILE", help="Also write a page to print and sign.")] = None,
+    code: Annotated[Path | None, typer.Option(metavar="DIR", help="Write the researcher's code here.")] = None,
+) -> None:
+    """Say in plain language what a job would do at a hospital: who asks, which patients it uses, and what leaves."""
+    from fedward_cli.study import pages, subject
+    from fedward_cli.study.review import review
+
+    is_file = Path(name).suffix in (".yaml", ".yml", ".json")
+    subjects = subject.of_file(Path(name)) if is_file else [subject.at_hospital(name, namespace)]
+    reviews = [review(each) for each in subjects]
+    typer.echo("\n\n".join(map(pages.as_text, reviews)))
+    if html:
+        html.write_text(pages.as_html(reviews), encoding="utf-8")
+        typer.echo(f"wrote {html}", err=True)
+    if code:
+        pages.write_code(reviews[0], code)
+        typer.echo(f"wrote the code to {code}" if reviews[0].code else "the job's plan contains no code", err=True)
+
+
+def decline(
+    name: Annotated[str, typer.Argument(metavar="JOB", help="A job at this hospital.")],
+    namespace: SiteNamespace = None,
+    reason: Annotated[str, typer.Option(help="Why. The researcher sees this, but not your name.")] = "",
+) -> None:
+    """Refuse a job at a hospital, or withdraw its approval and stop its trainer. "fedward approve" undoes it."""
+    from fedward_cli.cluster import approvals
+    from fedward_operator.site.views import LONGEST_REASON
+
+    if len(reason) > LONGEST_REASON:
+        raise InputError(f"--reason: has {len(reason)} characters; shorten it to {LONGEST_REASON}")
+    request = approvals.job_request(name, namespace)
+    approvals.decline_job(request, reason)
+    approvals.wait_until_declined(request)
+    done = "Withdrew the approval of" if request.is_approved else "Declined"
+    typer.echo(f"{done} {request.details['job']}. It does not run here; what has left already cannot be recalled.")
+
+
 def approve(
-    name: Annotated[
-        str | None, typer.Argument(metavar="SITEJOB | site", help="Left out: list the jobs that wait.")
-    ] = None,
+    name: Annotated[str | None, typer.Argument(metavar="JOB | site", help="Left out: list the jobs that wait.")] = None,
     site: Annotated[str | None, typer.Argument(metavar="NAME", help="Name of the site, after the word site.")] = None,
-    namespace: Annotated[
-        str | None, typer.Option("--namespace", "-n", help="Namespace of the SiteJob; kubectl's default if left out.")
-    ] = None,
+    namespace: SiteNamespace = None,
     yes: Yes = False,
     output: Output = Format.TEXT,
 ) -> None:
@@ -68,6 +108,8 @@ def approve(
         _print(output, text, {"waiting": [of_request(each) for each in waiting]})
         return
     request = approvals.site_request(chosen) if is_site else approvals.job_request(chosen, namespace)
+    if not is_site:
+        typer.echo(f"{_short_review(request.found)}\n", err=output is not Format.TEXT)
     typer.echo(request, err=output is not Format.TEXT)
     if not request.is_approved:
         confirm("Approve?", yes, output)
@@ -146,6 +188,17 @@ def doctor(
             raise typer.Exit(FAILED)
     if not diagnosis.is_healthy:
         raise typer.Exit(FAILED)
+
+
+def _short_review(site_job: dict[str, Any]) -> str:
+    from fedward_cli.cluster.kubectl import ClusterError
+    from fedward_cli.study import pages, subject
+    from fedward_cli.study.review import review
+
+    try:
+        return pages.as_text(review(subject.of_site_job(site_job)), is_short=True)
+    except ClusterError as error:  # the site may be of a newer release than this command
+        return f"warning: there is no review: {pages.plain(error)}"
 
 
 def _print(output: Format, text: str, document: dict[str, Any]) -> None:

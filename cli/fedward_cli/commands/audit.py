@@ -1,4 +1,4 @@
-"""The command `fedward audit verify`."""
+"""The commands `fedward audit verify`, `export` and `patient`."""
 
 from __future__ import annotations
 
@@ -12,6 +12,11 @@ from fedward_cli.errors import FAILED, InputError
 
 audit = typer.Typer(no_args_is_help=True, help="Check what left a hospital.")
 
+Namespace = Annotated[
+    str | None, typer.Option("--namespace", "-n", help="Namespace of the site; kubectl's default if left out.")
+]
+Head = Annotated[str | None, typer.Option(help="Hash of the last entry that you know, to detect a cut end.")]
+
 
 def register(app: typer.Typer) -> None:
     """Add the command."""
@@ -21,7 +26,7 @@ def register(app: typer.Typer) -> None:
 @audit.command()
 def verify(
     folder: Annotated[Path, typer.Argument(help="Audit folder of a site, or the --out folder of a run.")],
-    head: Annotated[str | None, typer.Option(help="Hash of the last entry that you know, to detect a cut end.")] = None,
+    head: Head = None,
     output: Output = Format.TEXT,
 ) -> None:
     """Check that no entry of an audit log was changed, removed or inserted."""
@@ -42,3 +47,44 @@ def verify(
         typer.echo(f"{log}: {state}, {found.records} records, head {found.head}", err=bool(found.broken))
     if not all(found.is_intact for found in verdicts.values()):
         raise typer.Exit(FAILED)
+
+
+@audit.command()
+def export(
+    out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the log and its summary.")],
+    namespace: Namespace = None,
+    source: Annotated[
+        Path | None, typer.Option("--from", metavar="DIR", help="A site's audit folder, instead of its gateway.")
+    ] = None,
+    head: Head = None,
+) -> None:
+    """Copy a hospital's audit log, verify it, and summarise it by job and month as a page and as CSV.
+
+    An earlier export in the same folder is replaced only if the log still contains all of it.
+    """
+    from fedward_cli.study.audit_export import export_log
+    from fedward_cli.study.audit_summary import PAGE
+
+    if source is not None and namespace is not None:
+        raise InputError("--from and --namespace both name the log; give one of them")
+    verdict = export_log(source or namespace, out, head)
+    if verdict.broken:
+        typer.echo(f"NOT intact after {verdict.records} records: {verdict.broken}", err=True)
+        raise typer.Exit(FAILED)
+    typer.echo(f"intact, {verdict.records} records, head {verdict.head}\nwrote {out / PAGE}")
+
+
+@audit.command()
+def patient(
+    name: Annotated[str, typer.Argument(help="The patient or one of their cases, as the data set names them.")],
+    namespace: Namespace = None,
+    source: Annotated[
+        Path | None, typer.Option("--from", metavar="DIR", help="The --out folder of a run, instead of a cluster.")
+    ] = None,
+) -> None:
+    """List the jobs that have used a patient, and for what."""
+    from fedward_cli.study import patients
+
+    if source is not None and namespace is not None:
+        raise InputError("--from and --namespace both name the site; give one of them")
+    typer.echo("\n".join(patients.in_run(name, source) if source else patients.at_hospital(name, namespace)))

@@ -42,7 +42,7 @@ class JobFile:
 
     Attributes:
         path: relative paths in the file start at its folder.
-        policies: by name of the site; empty in a file for a hub.
+        policies: by name of the site, with the terms of the job's dataset; empty in a file for a hub.
         code: the files of the model's ConfigMap; None if the job names none, or the file does not contain it.
         documents: the file as plain data, after overrides.
         configuration: how `model.auto` was replaced, if it was.
@@ -201,6 +201,7 @@ def load_job(
         added = list(site_documents(folders, job.spec.data.dataset))
         documents, found = documents + added, found + _validate(path, added)
     sites, policies = _by_name(path, FederatedSite, found), _by_name(path, SitePolicy, found)
+    policies = {name: _for_dataset(policy, job) for name, policy in policies.items()}
     if not sites:  # a hub checks that it has them, a local run that each has a policy
         sites = {name: _site(name) for name in job.spec.sites.names or ()}
     config_maps = _by_name(path, ConfigMap, found)
@@ -232,6 +233,10 @@ def _check_network_arguments(file: Path, job: FederatedJob) -> None:
     for name, value in network.args.items() if network else ():
         if isinstance(value, str) and value.lower() in yaml_text.OLD_BOOLEANS:
             raise InputError(f'{file}: spec.model.network.args.{name}: write true or false, not "{value}"')
+
+
+def _for_dataset(policy: SitePolicy, job: FederatedJob) -> SitePolicy:
+    return policy.model_copy(update={"spec": policy.spec.for_dataset(job.spec.data.dataset)})
 
 
 def _site(name: str) -> FederatedSite:

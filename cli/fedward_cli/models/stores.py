@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, kubectl, listed, piped, within
+from fedward_cli.cluster.gateway import find_gateway
+from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, kubectl, piped, within
 from fedward_cli.errors import InputError
 from fedward_protocol.kept_models import RECEIPT, Listing, Receipt, list_models
 
@@ -83,9 +84,7 @@ def open_store(namespace: str | None, folder: Path | None) -> Store:
             if any(root.glob(f"*/{RECEIPT}")):
                 return FolderStore(root)
         raise InputError(f"--from {folder}: has no kept models; name a gateway's state folder, or a copy of it")
-    # A gateway whose certificate has expired is not ready, but it runs.
-    for pod in listed(kubectl, "pods", "-l", "fedward.io/component=gateway", *within(namespace)):
-        if pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]:
-            return GatewayStore(pod["metadata"]["name"], namespace)
+    if pod := find_gateway(namespace):
+        return GatewayStore(pod, namespace)
     where = f"the namespace {namespace}" if namespace else "kubectl's default namespace"
     raise ClusterError(f"no gateway runs in {where}; name the site's namespace with -n, or a backup with --from")

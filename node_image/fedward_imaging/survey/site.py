@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -25,6 +25,7 @@ from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -54,6 +55,8 @@ class Survey:
         notices: warnings.
         problems: why cases cannot be used.
         sides: the cases that a job uses, each with "training" or "validation".
+        patients: of the usable cases.
+        small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
     """
 
     inspection: Inspection
@@ -61,6 +64,8 @@ class Survey:
     notices: list[Notice]
     problems: list[Notice]
     sides: list[tuple[Case, str]] = field(default_factory=list)
+    patients: int = 0
+    small_groups: tuple[str, ...] = ()
 
 
 def survey(
@@ -135,7 +140,24 @@ def survey(
         problems=_counts(problems),
     )
     placed = [(case, side) for case, side in zip(folder.cases, sides, strict=True) if side]
-    return Survey(inspection, statistics, notices, problems, placed)
+    usable = {patient for each, patient in zip(checked, patients, strict=True) if each.is_usable}
+    patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
+    small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
+    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups)
+
+
+def _small_groups(
+    notices: Sequence[Notice], patient_of: Mapping[str, str], cases: Sequence[MeasuredCase], min_cases: int
+) -> tuple[str, ...]:
+    affected = defaultdict(set)
+    for notice in notices:
+        affected[notice.code].update(name for name in notice.cases if name in patient_of)
+
+    def is_small(names: set[str]) -> bool:
+        others = {case.patient for case in cases if case.name not in names}
+        return is_small_group(len({patient_of[name] for name in names}), min_cases, others=len(others))
+
+    return tuple(sorted(str(code) for code, names in affected.items() if names and is_small(names)))
 
 
 def _channels(folder: Folder, data: Data) -> tuple[str, ...]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
+from fedward_protocol.plan import GaussianNoise
+
 MEANINGFUL_EPSILON = 10.0
 """A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
 
@@ -34,6 +36,11 @@ class Cost:
     def epsilon(self, delta: float) -> float:
         """Return an ε for which the releases together are (ε, `delta`)-differentially private."""
         return self.pure + gaussian_epsilon(math.sqrt(self.gaussian), delta)
+
+
+def gaussian_cost(rule: GaussianNoise, updates: int = 1) -> Cost:
+    """Return the cost of updates with this noise. Any two clipped updates lie at most 2 × `max_norm` apart."""
+    return Cost(gaussian=updates * (2.0 / rule.multiplier) ** 2)
 
 
 def gaussian_epsilon(mu: float, delta: float) -> float:

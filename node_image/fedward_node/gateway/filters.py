@@ -19,7 +19,7 @@ from typing import IO, Any
 
 import numpy as np
 
-from fedward_node.gateway.accounting import DEFAULT_DELTA, MEANINGFUL_EPSILON, Cost
+from fedward_node.gateway.accounting import DEFAULT_DELTA, MEANINGFUL_EPSILON, Cost, gaussian_cost
 from fedward_node.gateway.keys import derive_key
 from fedward_node.gateway.masking import MaskedUpdate
 from fedward_node.noise import Random, Reals
@@ -158,7 +158,7 @@ def gaussian_noise(rule: GaussianNoise, update: Update, random: Random) -> Guara
     norm_clip(rule, update, random)
     for block in update.blocks():
         block += rule.multiplier * rule.max_norm * random.normal(block.size)
-    return Guarantee(Cost(gaussian=(2.0 / rule.multiplier) ** 2), rule.delta)
+    return Guarantee(gaussian_cost(rule), rule.delta)
 
 
 def percentile(rule: Percentile, update: Update, _: Random) -> None:

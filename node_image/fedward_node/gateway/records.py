@@ -7,10 +7,18 @@ import json
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA
 from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.ledger import Ledger
+
+
+def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
+    """Return how jobs have used a patient, and the ids of the keys with which the cohorts were fixed."""
+    store = CohortStore(state)
+    uses = [each.model_dump(mode="json", by_alias=True) for each in store.uses({pseudonym})]
+    return {"uses": uses, "keys": sorted({store.cohort(record.job.uid).key for record in store.records()} - {""})}
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -25,10 +33,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     spent.add_argument("--delta", type=float, default=DEFAULT_DELTA)
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
-        store = CohortStore(chosen.state)
-        uses = [each.model_dump(mode="json", by_alias=True) for each in store.uses({chosen.pseudonym})]
-        keys = sorted({store.cohort(record.job.uid).key for record in store.records()} - {""})
-        json.dump({"uses": uses, "keys": keys}, sys.stdout)
+        json.dump(uses_of(chosen.state, chosen.pseudonym), sys.stdout)
     else:
         ledger = Ledger(chosen.state / "ledger.db")
         answer = {"updates": ledger.spent(chosen.dataset, chosen.delta), "patients": ledger.reported(chosen.dataset)}

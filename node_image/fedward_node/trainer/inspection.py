@@ -24,7 +24,8 @@ def write_report(data: Path, layout: str, out: Path) -> Inspection:
     for notice in found.notices:
         warnings[notice.code] += notice.count
     folder = os.environ.get(PARTS_VARIABLE, "")
-    first, *others = Report(found.inspection, warnings, found.statistics if folder else None).parts()
+    statistics = found.statistics if folder else None
+    first, *others = Report(found.inspection, warnings, statistics, found.patients, found.small_groups).parts()
     out.write_text(first)
     for number, part in enumerate(others, 1):
         Path(folder, str(number)).write_text(part)

@@ -40,6 +40,7 @@ from fedward_protocol.plan import (
     Network,
     Privacy,
     ScriptOptions,
+    Study,
     Training,
     is_unset,
 )
@@ -331,6 +332,9 @@ class FederatedJobSpec(deprecated.JobFields):
     model: ModelSource = Field(description="Model to train")
     data: Data = Field(description="Training data")
     sites: SiteSelection = Field(description="Participating sites")
+    study: Study | None = Field(
+        None, exclude_if=is_unset, description="Who asks and why; hospitals read it in fedward review"
+    )
     seed: int = Field(0, ge=0, lt=2**31, description="Random seed")
     training: Training = Field(Training(), description="Training at one site in one round")
     rounds: RoundsSpec = Field(RoundsSpec(), description="Number and length of rounds")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated, Any, Literal
 from zoneinfo import available_timezones
 
@@ -68,27 +69,6 @@ class Volume(Resource):
         return self
 
 
-class Dataset(Resource):
-    """A dataset that jobs can request by name."""
-
-    name: Name = Field(description="Name that jobs use")
-    volume: Volume = Field(description="Where the data is")
-    format: Literal["brats2018", "brats2021", "brats2023", "decathlon", "nnunet", "files"] | None = Field(
-        None,
-        description="Layout; jobs that expect another one are rejected. With files, only training programs "
-        "that read their own data can use the dataset",
-    )
-    share: Literal["none", "name", "counts", "statistics"] = Field(
-        "name",
-        description="What the hub can see before a job requests the dataset: nothing, its name, also its number of "
-        "cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows it. Jobs "
-        "can request the dataset by name in any case",
-    )
-    supplemental_groups: tuple[Annotated[int, Field(ge=1, lt=2**31)], ...] = Field(
-        (), max_length=16, description="IDs of groups that may read the volume, such as the group of an NFS share"
-    )
-
-
 class Budget(Resource):
     """Maximum privacy loss of each dataset over all jobs."""
 
@@ -114,10 +94,75 @@ class Privacy(Resource):
     min_cases: int = Field(
         0,
         ge=0,
-        description="No metric, loss or count of fewer cases leaves, and a dataset with fewer training cases takes no "
-        "part. With training.differentialPrivacy these are patients",
+        description="No metric or count of fewer patients leaves, and a dataset with fewer training patients takes no "
+        "part. Cases are counted where a training program does not name its patients",
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
+
+
+class DatasetPrivacy(Resource):
+    """The fields of the policy's privacy, for one dataset. They have no defaults, which would replace the policy's."""
+
+    required_filters: tuple[Filter, ...] | None = Field(None, max_length=16, description="As in spec.privacy")
+    budget: Budget | None = Field(None, description="As in spec.privacy")
+    patient_budget: PatientBudget | None = Field(None, description="As in spec.privacy")
+    require_secure_aggregation: bool | None = Field(None, description="As in spec.privacy")
+    min_cases: int | None = Field(None, ge=0, description="As in spec.privacy")
+    evaluation: EvaluationLimits | None = Field(None, description="As in spec.privacy")
+
+
+def _check_day(text: str) -> str:
+    return date.fromisoformat(text).isoformat()
+
+
+LastDay = Annotated[
+    str,
+    StringConstraints(pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}$"),
+    AfterValidator(_check_day),
+    Field(json_schema_extra={"format": "date"}),
+]
+
+
+class Dataset(Resource):
+    """A dataset that jobs can request by name."""
+
+    name: Name = Field(description="Name that jobs use")
+    volume: Volume = Field(description="Where the data is")
+    format: Literal["brats2018", "brats2021", "brats2023", "decathlon", "nnunet", "files"] | None = Field(
+        None,
+        description="Layout; jobs that expect another one are rejected. With files, only training programs "
+        "that read their own data can use the dataset",
+    )
+    share: Literal["none", "name", "counts", "statistics"] = Field(
+        "name",
+        description="What the hub can see before a job requests the dataset: nothing, its name, also its number of "
+        "cases, or also the statistics that model.auto needs and warnings. status.datasets[].shared shows it. Jobs "
+        "can request the dataset by name in any case",
+    )
+    supplemental_groups: tuple[Annotated[int, Field(ge=1, lt=2**31)], ...] = Field(
+        (), max_length=16, description="IDs of groups that may read the volume, such as the group of an NFS share"
+    )
+    namespaces: tuple[Name, ...] | None = Field(
+        None, max_length=64, description="Namespaces of the hub whose jobs may use it; all if left out, none if empty"
+    )
+    until: LastDay | None = Field(None, description="Last day (UTC) on which jobs may use it, such as 2027-12-31")
+    approval: Literal["automatic", "manual"] | None = Field(None, description="Replaces the policy's approval")
+    privacy: DatasetPrivacy | None = Field(None, description="Each field that is set replaces the policy's")
+
+    @property
+    def ends(self) -> datetime | None:
+        """The first instant after its last day."""
+        if self.until is None or (last_day := date.fromisoformat(self.until)) == date.max:
+            return None
+        return datetime.combine(last_day + timedelta(days=1), time(), UTC)
+
+    def has_ended(self, now: datetime) -> bool:
+        return self.ends is not None and now >= self.ends
+
+    def min_cases(self, of_policy: int) -> int:
+        """Return its own `privacy.minCases`, or else the policy's."""
+        own = self.privacy.min_cases if self.privacy else None
+        return of_policy if own is None else own
 
 
 class Exported(Resource):
@@ -267,6 +312,18 @@ class SitePolicySpec(Resource):
         Exported(), description="Other numbers that may leave the hospital. A change restarts running trainers"
     )
 
+    def dataset(self, name: str) -> Dataset | None:
+        return next((each for each in self.datasets if each.name == name), None)
+
+    def for_dataset(self, name: str) -> SitePolicySpec:
+        """Return the policy for jobs on one dataset, whose own approval and privacy replace the general ones."""
+        dataset = self.dataset(name)
+        if dataset is None:
+            return self
+        own = {field: value for field, value in dataset.privacy or () if value is not None}
+        terms = {"approval": dataset.approval or self.approval, "privacy": self.privacy.model_copy(update=own)}
+        return self.model_copy(update=terms)
+
     @model_validator(mode="before")
     @classmethod
     def _accept_deprecated_names(cls, spec: Any) -> Any:
@@ -306,12 +363,16 @@ class InspectedDataset(Resource):
         Field(description="Digest of what was inspected: volume, format and request"),
     ]
     cases: Count | None = Field(None, description="Number of cases")
+    patients: Count | None = Field(None, description="Patients of the usable cases")
     labelled: Count | None = Field(None, description="Cases with a readable label map")
     complete: Count | None = Field(None, description="Cases without problems")
     problems: dict[Problem, Count] | None = Field(
         None, max_length=len(Problem), description="Number of cases by problem"
     )
     warnings: Warnings | None = Field(None, description="Counts by warning; fedward data check explains them")
+    small_groups: tuple[CamelCase, ...] | None = Field(
+        None, max_length=64, description="Warnings and problems that too few patients have or lack to be shared"
+    )
     shared: SharedDataset | None = Field(None, description="Exactly what the hub receives; nothing if left out")
     inspected_at: Timestamp | None = Field(None, description="Time of the last inspection")
     reason: CamelCase | None = Field(None, description="Why there is no current result")

@@ -9,6 +9,9 @@ from typing import Any
 
 _LONGEST = 8192
 
+DECLINED = "Declined"
+"""The reason of a SiteJob that a person at the hospital has refused."""
+
 
 @dataclass(frozen=True, slots=True)
 class Finding:

@@ -207,6 +207,7 @@ def resolve(
         evaluation=evaluation,
         transport=Transport.model_validate(spec.transport.model_dump()),
         active_deadline_s=spec.active_deadline_seconds,
+        study=spec.study,
     )
     if evaluation.most_metrics > plan.allowed_metrics:
         message = (

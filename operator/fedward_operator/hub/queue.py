@@ -14,6 +14,7 @@ from datetime import UTC, datetime, timedelta
 from fedward_operator import conditions
 from fedward_operator.api.job import quorum_of
 from fedward_operator.api.turn import Demand, Turn
+from fedward_operator.conditions.values import DECLINED
 from fedward_operator.hub.observed import Observed
 from fedward_operator.pods import Problem
 from fedward_protocol.plan.evaluation import training_sites
@@ -134,6 +135,10 @@ def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str]
     against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in admitting]
     if len(admitting) < quorum and against:
         count = f"{len(admitting)} of {len(training)} sites have admitted the job and the quorum is {quorum}"
+        declined = [site for site, part in answered.items() if part.reason == DECLINED]
+        if declined and len(training) - len({*declined, *failed}) < quorum:
+            text = f"the job cannot reach its quorum of {quorum}, because it was declined by {', '.join(declined)}"
+            return Problem("WaitingForAdmission", text)
         return Problem("WaitingForAdmission", f"{count}; waiting for {', '.join(against)}")
     places = [f"place {part.position} in the queue of {site}" for site, part in answered.items() if part.position]
     return Problem("WaitingForTurn", "; ".join(places)) if places else None

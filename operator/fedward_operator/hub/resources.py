@@ -198,10 +198,12 @@ def site_job(
         gpu["count"] = gpus
     if spec.image is not None:
         document["image"] = spec.image
+    initial = spec.model.initial
+    continues = {naming.LABEL_INITIAL_JOB: initial.job} if initial and initial.job else {}
     metadata = {
         "namespace": naming.site_namespace(site),
         "name": naming.site_job(owner.name, owner.namespace),
-        "labels": {**owner_labels(owner), naming.LABEL_SIDE: "hub"},
+        "labels": {**owner_labels(owner), naming.LABEL_SIDE: "hub", **continues},
         "annotations": (turn or Turn()).annotations,
     }
     return kinds.SITE_JOB.manifest(metadata, spec=document)

@@ -10,15 +10,17 @@ from dataclasses import fields
 from typing import Any
 
 from fedward_operator import naming
+from fedward_operator.api.policy import SharedDataset, SitePolicySpec
 from fedward_operator.conditions import StatusWriter
 from fedward_operator.kube import kinds
 from fedward_operator.kube.controller import Controller, Manager
 from fedward_operator.kube.informer import Informer
 from fedward_operator.metrics import Metrics, Sample, site_samples
 from fedward_operator.roles import now
+from fedward_operator.site.audit import AuditTrail, gateway_sender
 from fedward_operator.site.cache import WATCHED, SiteCaches, SiteSettings
 from fedward_operator.site.inspection import PolicyReconciler
-from fedward_operator.site.membership import Membership, SecretStore, offer_of, signing_key
+from fedward_operator.site.membership import Membership, SecretStore, cohort_key, offer_of, signing_key
 from fedward_operator.site.mirror import Mirror
 from fedward_operator.site.network_policies import keep_network_policies
 from fedward_operator.site.reconciler import SiteJobReconciler
@@ -29,17 +31,24 @@ async def add_controllers(
     options: argparse.Namespace, manager: Manager, metrics: Metrics, resources: AsyncExitStack
 ) -> None:
     """Create a hospital's caches and controllers. They keep working while the hub is away."""
-    settings = SiteSettings(**{field.name: getattr(options, field.name) for field in fields(SiteSettings)})
-    client, namespace = manager.client, settings.namespace
+    client, namespace = manager.client, options.namespace
+    secrets = SecretStore(client, namespace)
+    given = vars(options) | {"cohort_key": await cohort_key(secrets)}
+    settings = SiteSettings(**{field.name: given[field.name] for field in fields(SiteSettings)})
+    key = await signing_key(secrets)
+    audit = AuditTrail(gateway_sender(settings.audit_log, secrets, key, settings) if settings.audit_log else None, now)
     site_jobs: Controller[str] = Controller("SiteJob", metrics.reconciled, timed=metrics.timed, workers=1)
     mirrors: Controller[str] = Controller("Mirror", metrics.reconciled, timed=metrics.timed, workers=8)
     policies: Controller[str] = Controller("SitePolicy", metrics.reconciled, timed=metrics.timed, workers=1)
-    caches = SiteCaches(site_jobs.queue.add, mirrors.queue.add, policies.queue.add)
 
-    secrets = SecretStore(client, namespace)
+    def queue_site_job(name: str) -> None:
+        site_jobs.queue.add(name)
+        audit.observe(name, caches.site_jobs.get((namespace, name)))
+
+    caches = SiteCaches(queue_site_job, mirrors.queue.add, policies.queue.add)
+
     membership = Membership(secrets, settings, metrics.api_calls("hub"), now, caches.queue_mirrors)
     hub = await resources.enter_async_context(membership.hub)
-    key = await signing_key(secrets)
     writer = StatusWriter(client, kinds.SITE_JOB, caches.site_jobs, site_jobs.is_busy)
     reconciler = SiteJobReconciler(client, caches, key, settings, now, writer)
     writer = StatusWriter(client, kinds.SITE_POLICY, caches.policies, policies.is_busy)
@@ -55,14 +64,17 @@ async def add_controllers(
         restarted=metrics.watch_restarted,
     )
 
+    def released(policy: SitePolicySpec | None) -> dict[str, SharedDataset]:
+        return audit.released(policy_reconciler.shared(policy))
+
     def offer() -> dict[str, Any]:
         policy = reconciler.policy()
-        shared = policy_reconciler.shared(policy)
+        shared = released(policy)
         return offer_of(policy, {name: each.cases for name, each in shared.items() if each.cases is not None})
 
     def statistics() -> str:
         policy = reconciler.policy()
-        return published(policy, policy_reconciler.shared(policy))
+        return published(policy, released(policy))
 
     async def follow_hub() -> None:
         await membership.joined.wait()
@@ -77,6 +89,7 @@ async def add_controllers(
         manager.watch(kind, getattr(caches, name), namespace=namespace, selector=labels)
     manager.run(membership.run)
     manager.run(follow_hub)
+    manager.run(audit.run)
     manager.run(lambda: keep_network_policies(client, settings))
     manager.control(site_jobs, reconciler.reconcile)
     manager.control(policies, policy_reconciler.reconcile)

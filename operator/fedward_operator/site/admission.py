@@ -17,7 +17,9 @@ from zoneinfo import ZoneInfo
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import GpuAllocation, Privacy, Schedule, SitePolicySpec, Volume
+from fedward_operator.site.terms import breaks_terms
 from fedward_operator.site.views import SiteJobView
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import Approval, EvaluationLimits
 from fedward_protocol.plan import MOST_METRICS, Plan
 
@@ -73,6 +75,9 @@ def admit(
     """
     if policy is None:
         return Pending("NoSitePolicy", "the hospital has no SitePolicy")
+    if objection := next(breaks_terms(job, policy, now), None):
+        return Rejected(*objection)
+    policy = policy.for_dataset(job.dataset)
     verdicts: tuple[Verdict, ...] = (*_rejected(job, policy, installed_image), *_pending(policy, approval, now))
     return verdicts[0] if verdicts else _admitted(job, policy, installed_image, now)
 
@@ -124,7 +129,7 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
             "SecureAggregationRequired", "the site requires secure aggregation; set aggregation.secure in the job"
         )
     cases = (plan.training.local_steps or 0) * plan.training.batch_size  # other programs have their own batch size
-    if plan.model.is_built_in and plan.rounds.count and 0 < cases < privacy.min_cases:
+    if plan.model.is_built_in and plan.rounds.count and is_small_group(cases, privacy.min_cases):
         text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
         yield Rejected("TooFewCases", text)
 

@@ -41,6 +41,9 @@ class SiteSettings:
     gateway_ca: str = "fedward-federation-ca"
     pod_template: Mapping[str, Any] = field(default_factory=dict)
     storage_class: str | None = None
+    audit_log: str | None = None
+    cohort_key: bytes = field(default=b"", repr=False)
+    """No option: the operator reads it from its Secret."""
 
 
 class SiteCaches:

@@ -21,7 +21,7 @@ from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
 from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
-from fedward_operator.site.sharing import shared_of
+from fedward_operator.site.sharing import shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
 
@@ -80,7 +80,7 @@ def basis_of(dataset: Dataset, inspect: str, min_cases: int = 0) -> str:
     volume = dataset.volume.model_dump(mode="json")
     content = [dataset.name, volume, dataset.format, inspect, *dataset.supplemental_groups]
     if dataset.share == "statistics":
-        content += [dataset.share, min_cases]
+        content += [dataset.share, dataset.min_cases(min_cases)]
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()[:32]
 
 
@@ -166,10 +166,12 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         name=before.name,
         basis=before.basis,
         cases=found.cases,
+        patients=report.patients,
         labelled=found.labelled,
         complete=found.complete,
         problems=found.problems or None,
         warnings=dict(report.warnings) or None,
+        small_groups=report.small_groups or None,
         shared=SharedDataset(name=before.name, statistics=report.statistics) if report.statistics else None,
         inspected_at=at,
     )
@@ -280,7 +282,7 @@ class PolicyReconciler:
             result = results.get(basis) or InspectedDataset(name=dataset.name, basis=basis)
             if found := shared_of(dataset, result, spec.privacy.min_cases):
                 shared[dataset.name] = found
-        return shared
+        return within_terms(spec, shared, self._now())
 
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a policy; return the seconds after which to do so again."""

@@ -7,6 +7,7 @@ import base64
 import contextlib
 import json
 import logging
+import os
 import re
 from collections.abc import Callable, Mapping
 from datetime import datetime
@@ -27,6 +28,7 @@ from fedward_operator.naming import INVITATION, MEMBER, SIGNER, certificate_requ
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.tokens import Validity, read_token
 from fedward_protocol import pki
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES
 from fedward_protocol.pki import Identity, ca_fingerprint, gateway_name
 
 _log = logging.getLogger(__name__)
@@ -95,6 +97,18 @@ async def signing_key(secrets: SecretStore) -> Ed25519PrivateKey:
     public = key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo)
     await secrets.publish("fedward-operator-key", {"operator.pub": public.decode()})
     return key
+
+
+async def cohort_key(secrets: SecretStore) -> bytes:
+    """Return the key of the pseudonyms in cohorts; create it first. Trainers get it, and the gateway does not.
+
+    Raises:
+        ValueError: the Secret contains something else.
+    """
+    stored = await secrets.create(naming.COHORT_KEY, {KEY_FILE: os.urandom(KEY_NBYTES)})
+    if len(stored.get(KEY_FILE, b"")) != KEY_NBYTES:
+        raise ValueError(f"the Secret {naming.COHORT_KEY} has no key of {KEY_NBYTES} bytes in {KEY_FILE}")
+    return stored[KEY_FILE]
 
 
 class NotAdmittedError(Exception):
@@ -346,7 +360,7 @@ def offer_of(policy: SitePolicySpec | None, cases: Mapping[str, int]) -> dict[st
     counted = [
         each.name
         for each in datasets
-        if each.share in ("counts", "statistics") and cases.get(each.name, -1) >= min_cases
+        if each.share in ("counts", "statistics") and cases.get(each.name, -1) >= each.min_cases(min_cases)
     ]
     return {
         "version": version("fedward"),

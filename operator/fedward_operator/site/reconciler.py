@@ -41,6 +41,7 @@ from fedward_operator.site.mirror import Mirror as Mirror  # its released import
 from fedward_operator.site.network_policies import keep_network_policies
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.status import build_status
+from fedward_operator.site.terms import find_refusal, seconds_until_terms_end
 from fedward_operator.site.views import SiteJobView
 
 __all__ = [
@@ -119,11 +120,12 @@ class SiteJobReconciler:
             job.status.get("conditions") or ()
         )
         delayed_s = await self._writer.update(about, job.status, status, at_once=is_news)
+        terms_s = seconds_until_terms_end(spec, policy, self._now())
         retry_s = RETRY_REFUSED_S if seen.refused else None
         token = self._caches.tokens.get((self._settings.namespace, naming.job_token(name)))
         if token is not None and decision.stage is SiteJobStage.RUNNING and retry_s is None:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
-        timers_s = [each for each in (delayed_s, decision.again_s, retry_s) if each is not None]
+        timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
 
     async def _retry(self, job: SiteJobView, about: Mapping[str, str]) -> None:
@@ -171,6 +173,8 @@ class SiteJobReconciler:
 
     def _admit(self, job: SiteJobView, spec: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> Verdict:
         settings = self._settings
+        if refusal := find_refusal(job):
+            return Rejected(*refusal)
         if (spec.site, spec.federation) != (settings.site, settings.federation):
             return Rejected("SiteMismatch", f"this is the site {settings.site} of {settings.federation}")
         if len(self._caches.policies) > 1:
@@ -210,6 +214,7 @@ class SiteJobReconciler:
     ) -> Problem | None:
         """Create or restore the objects of a running trainer; return why the API server refused that."""
         caches, settings, now = self._caches, self._settings, self._now()
+        policy = policy.for_dataset(spec.dataset)
         basis = resources.basis_of(spec, policy, admitted)
         trainers, state = caches.trainers.of(job.name), caches.claims.get((settings.namespace, naming.state(job.name)))
         volume = resources.state_volume(spec, policy, settings)
@@ -224,6 +229,7 @@ class SiteJobReconciler:
             token = caches.tokens.get((settings.namespace, naming.job_token(job.name)))
             approval = find_approval(job, spec)
             token_basis = basis + (approval.model_dump_json() if approval else "")
+            token_basis += resources.token_terms(spec, policy, settings)
             if token is None or token.basis != token_basis or token.renew_after <= conditions.show_time(now):
                 secret = resources.token_secret(job, spec, policy, token_basis, self._key, settings, now)
                 writes.append(self._apply("tokens", kinds.SECRET, secret))

@@ -25,6 +25,7 @@ from fedward_operator.site.admission import Admitted, find_approval, gpu_resourc
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.decide import FRESH_POD, restarts_of
 from fedward_operator.site.views import PolicyView, SiteJobView
+from fedward_protocol.datasets.cohort import KEY_FILE, key_id
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.plan import JobIdentity, Plan
@@ -101,6 +102,13 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
+def token_terms(job: SiteJobSpec, policy: SitePolicySpec, settings: SiteSettings) -> str:
+    """Return what renews a trainer's Secret when it changes, without restarting the trainer."""
+    dataset = policy.dataset(job.dataset)
+    until = dataset.until if dataset else None
+    return (until or "") + (key_id(settings.cohort_key) if settings.cohort_key else "")
+
+
 def token_secret(
     owner: SiteJobView,
     job: SiteJobSpec,
@@ -116,6 +124,9 @@ def token_secret(
         ValueError: the token is too long for a header.
     """
     budget = policy.privacy.budget
+    dataset = policy.dataset(job.dataset)
+    # The gateway then enforces the dataset's last day even if the operator is down.
+    expires = min(now + _TOKEN_LIFE, dataset.ends) if dataset and dataset.ends else now + _TOKEN_LIFE
     token = JobToken(
         token_id=str(uuid.uuid5(uuid.NAMESPACE_URL, f"{owner.uid}/{job.attempt}/{show_time(now)}")),
         federation=settings.federation,
@@ -136,10 +147,13 @@ def token_secret(
         approval=find_approval(owner, job),
         keep_models=policy.keep_models,
         keep_case_scores=bool(policy.keep_case_scores),
+        initial_job=owner.labels.get(naming.LABEL_INITIAL_JOB),
         not_before=now - _CLOCK_SKEW,
-        expires=now + _TOKEN_LIFE,
+        expires=expires,
     )
     files = {"plan.json": job.plan.encode(), "job-token": sign(token, key)}
+    if settings.cohort_key:
+        files[KEY_FILE] = settings.cohort_key
     labels = {naming.LABEL_SITE_JOB: owner.name}
     data = {name: base64.b64encode(content).decode() for name, content in files.items()}
     manifest = _owned(kinds.SECRET, naming.job_token(owner.name), owner, labels, settings, type="Opaque", data=data)
@@ -325,7 +339,7 @@ def _network_policy(name: str, component: str, egress: Sequence[Manifest], setti
 def inspection_job(
     owner: PolicyView, policy: SitePolicySpec, dataset: Dataset, basis: str, settings: SiteSettings
 ) -> Manifest:
-    *first, last = _inspection_containers(dataset, policy.privacy.min_cases, settings)
+    *first, last = _inspection_containers(dataset, dataset.min_cases(policy.privacy.min_cases), settings)
     volumes = [{"name": "data", **_data_volume(dataset.volume)}]
     if first:
         volumes.append({"name": "report", "emptyDir": {}})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from datetime import datetime
 
 from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec
 from fedward_operator.api.site import PublishedDataset
@@ -13,6 +14,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
     """Return what the hub may receive of an inspection that ran under the current policy."""
+    min_cases = dataset.min_cases(min_cases)
     if dataset.share == "none":
         return None
     if dataset.share == "name" or result.cases is None or result.cases < min_cases:
@@ -21,6 +23,7 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
     if dataset.share == "counts" or statistics is None or statistics.patients < min_cases:
         return SharedDataset(name=dataset.name, cases=result.cases)
     counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
+    counts = {code: count for code, count in counts.items() if code not in (result.small_groups or ())}
     warnings = {
         code: count
         for code, count in counts.items()
@@ -28,6 +31,14 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
     }
     # Only the usable cases: the difference from all cases could be a count below minCases.
     return SharedDataset(name=dataset.name, cases=statistics.cases, warnings=warnings or None, statistics=statistics)
+
+
+def within_terms(
+    policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset], now: datetime
+) -> dict[str, SharedDataset]:
+    """Reduce the datasets whose last day has passed to their names."""
+    ended = {dataset.name for dataset in policy.datasets if dataset.has_ended(now)} if policy else set()
+    return {name: SharedDataset(name=name) if name in ended else each for name, each in shared.items()}
 
 
 def published(policy: SitePolicySpec | None, shared: Mapping[str, SharedDataset]) -> str:

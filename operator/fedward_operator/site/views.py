@@ -12,6 +12,9 @@ from fedward_operator.pods import PodView, controller_of, view_pod
 
 Object = Mapping[str, Any]
 
+LONGEST_REASON = 500
+"""Characters of the reason for a refusal."""
+
 
 @dataclass(frozen=True, slots=True)
 class SiteJobView:
@@ -21,6 +24,7 @@ class SiteJobView:
         hub_uid, hub_generation: of the SiteJob at the hub that this one mirrors.
         approved, approver: the digest that a person approved, and the person's user name.
         turn: None if the hub gives no turns.
+        decliner, decline_reason: the user name of a person who has refused the job, and why.
     """
 
     name: str
@@ -37,6 +41,8 @@ class SiteJobView:
     approver: str = ""
     turn: Turn | None = None
     retry: str | None = None
+    decliner: str = ""
+    decline_reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +85,8 @@ def view_site_job(item: Object) -> SiteJobView:
         approver=annotations.get(naming.APPROVER, "")[:256],
         turn=read_turn(annotations),
         retry=annotations.get(naming.RETRY, "")[:256] or None,
+        decliner=annotations.get(naming.DECLINER, "")[:256],
+        decline_reason=annotations.get(naming.DECLINE_REASON, "")[:LONGEST_REASON],
     )
 
 

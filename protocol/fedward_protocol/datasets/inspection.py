@@ -98,24 +98,34 @@ class Inspection(BaseModel):
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first."""
+    """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first.
+
+    Attributes:
+        patients: of the usable cases.
+        small_groups: the warnings and problems that fewer patients than minCases have, or lack.
+    """
 
     inspection: Inspection
     warnings: Mapping[str, int] = field(default_factory=dict)
     statistics: Statistics | None = None
+    patients: int | None = None
+    small_groups: tuple[str, ...] = ()
 
     def parts(self) -> list[str]:
         """Write it as at most `REPORT_PARTS` termination messages; statistics that do not fit are left out."""
         text = f"{self.inspection.write()}\n{json.dumps(dict(self.warnings))}\n"
         packed = pack_statistics(self.statistics) if self.statistics else ""
-        if len(text) + len(packed) <= REPORT_PARTS * LONGEST_REPORT:
+        # Last, because operators of 0.2 read three lines.
+        groups = "" if self.patients is None else f"\n{json.dumps([self.patients, self.small_groups])}"
+        if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
+        text += groups
         return [text[start : start + LONGEST_REPORT] for start in range(0, len(text), LONGEST_REPORT)]
 
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Read the joined parts, or an `Inspection` alone; None where the text is anything else."""
-        first, second, third, *_ = [*text.split("\n"), "", ""]
+        first, second, third, fourth, *_ = [*text.split("\n"), "", "", ""]
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -124,7 +134,12 @@ class Report:
         except ValueError:
             warnings = {}
         known = {code: count for code, count in warnings.items() if code in tuple(NoticeCode)}
-        return cls(inspection, known, unpack_statistics(third))
+        try:
+            patients, codes = TypeAdapter(tuple[Count, tuple[str, ...]]).validate_json(fourth)
+        except ValueError:
+            return cls(inspection, known, unpack_statistics(third))
+        small_groups = tuple(code for code in codes if code in (*NoticeCode, *Problem))
+        return cls(inspection, known, unpack_statistics(third), patients, small_groups)
 
 
 def show_counts(counts: Mapping[str, int]) -> str:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import codecs
 import re
-import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.reasons import Reason, RefusedError
 
 FILE = "opt-out.txt"
@@ -35,12 +35,12 @@ class OptOuts:
 
     def include(self, *names: str) -> bool:
         """Return whether any of a case's names is listed."""
-        return bool(self.names) and any(_compared(name) in self.names for name in names)
+        return bool(self.names) and any(caseless(name) in self.names for name in names)
 
     def count_unknown(self, names: Iterable[str]) -> int:
         """Return the number of lines that mean none of these names."""
-        known = set(map(_compared, names)) if self.lines else set()
-        return sum(known.isdisjoint(map(_compared, line)) for line in self.lines)
+        known = set(map(caseless, names)) if self.lines else set()
+        return sum(known.isdisjoint(map(caseless, line)) for line in self.lines)
 
 
 def read_opt_outs(root: Path) -> OptOuts:
@@ -58,7 +58,7 @@ def read_opt_outs(root: Path) -> OptOuts:
     except UnicodeError as error:
         raise RefusedError(Reason.DATASET_UNREADABLE, f"{FILE} is no text file; save it as UTF-8") from error
     lines = tuple(names for text in texts for line in text.splitlines() if (names := _names_in(line)))
-    return OptOuts(lines, frozenset(_compared(name) for line in lines for name in line))
+    return OptOuts(lines, frozenset(caseless(name) for line in lines for name in line))
 
 
 def _decode(content: bytes) -> str:
@@ -77,8 +77,5 @@ def _names_in(line: str) -> frozenset[str]:
     if line.lstrip().startswith("#"):
         return frozenset()
     first_cell = re.split(r"[,;\t]|\s#", line.strip())[0]
-    return frozenset(each.strip().strip('"').strip() for each in (line, first_cell)) - {""}
-
-
-def _compared(name: str) -> str:
-    return unicodedata.normalize("NFC", name).strip().casefold()
+    # The CSV files of an import have an apostrophe before names such as 007.
+    return frozenset(each.strip().strip('"').removeprefix("'").strip() for each in (line, first_cell)) - {""}

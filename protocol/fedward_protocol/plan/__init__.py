@@ -26,6 +26,7 @@ from fedward_protocol.plan.model import Bundle, Model, Network, Script, ScriptOp
 from fedward_protocol.plan.privacy import Exclude, Filter, GaussianNoise, NormClip, Percentile, Privacy, SparseVector
 from fedward_protocol.plan.rounds import MOST_ROUNDS, Rounds, secure_quorum
 from fedward_protocol.plan.seeds import generator, seed_of
+from fedward_protocol.plan.study import Study
 from fedward_protocol.plan.training import Augmentation, DifferentialPrivacy, Normalization, Optimizer, Training
 from fedward_protocol.plan.transport import Encoding, Transport
 
@@ -69,6 +70,7 @@ __all__ = [
     "Script",
     "ScriptOptions",
     "SparseVector",
+    "Study",
     "Training",
     "Transport",
     "TrimmedMean",

@@ -15,12 +15,13 @@ from pydantic import (
 )
 
 from fedward_protocol.plan.aggregation import Aggregation, FedAvg
-from fedward_protocol.plan.base import Frozen, Name
+from fedward_protocol.plan.base import Frozen, Name, is_unset
 from fedward_protocol.plan.data import Data
 from fedward_protocol.plan.evaluation import MOST_METRICS, Evaluation, needed_metrics, training_sites
 from fedward_protocol.plan.model import Model
 from fedward_protocol.plan.privacy import Privacy
 from fedward_protocol.plan.rounds import Rounds, secure_quorum
+from fedward_protocol.plan.study import Study
 from fedward_protocol.plan.training import Training
 from fedward_protocol.plan.transport import Transport
 
@@ -51,6 +52,7 @@ class Plan(Frozen):
     evaluation: Evaluation = Evaluation()
     transport: Transport = Transport()
     active_deadline_s: Annotated[float, Field(gt=0)] | None = None
+    study: Study | None = Field(None, exclude_if=is_unset)
     _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")

@@ -336,6 +336,26 @@ spec:
                 x-kubernetes-validations:
                 - rule: '[has(self.names), has(self.selector)].exists_one(each, each)'
                   message: needs exactly one of "names" and "selector"
+              study:
+                type: object
+                description: Who asks and why; hospitals read it in fedward review
+                properties:
+                  title:
+                    type: string
+                    description: Title of the study
+                    maxLength: 200
+                  purpose:
+                    type: string
+                    description: What the data are used for, in plain language
+                    maxLength: 1000
+                  contact:
+                    type: string
+                    description: The responsible person, and how to reach them
+                    maxLength: 200
+                  ethics:
+                    type: string
+                    description: The ethics committee and its reference number
+                    maxLength: 200
               seed:
                 type: integer
                 description: Random seed
@@ -1295,7 +1315,8 @@ spec:
             : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases == "skip"
             : oldSelf.spec.data.unreadableCases == "skip")) && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
             && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)))) && (has(self.spec.sites)
-            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.seed)
+            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study)
+            == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed)
             == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
             == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
             ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs

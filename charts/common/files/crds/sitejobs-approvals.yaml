@@ -1,4 +1,4 @@
-# Who approves a job at a hospital does so under their own name.
+# Who approves or declines a job at a hospital does so under their own name.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: approvals.sitejobs.fedward.io}
@@ -12,6 +12,14 @@ spec:
       expression: 'variables.names.map(name, oldObject == null ? "" : oldObject.metadata.?annotations[?name].orValue(""))'
     - name: after
       expression: 'variables.names.map(name, object.metadata.?annotations[?name].orValue(""))'
+    - name: refusal
+      expression: '["fedward.io/declined-by", "fedward.io/decline-reason"]'
+    - name: refusalBefore
+      expression: 'variables.refusal.map(name, oldObject == null ? "" : oldObject.metadata.?annotations[?name].orValue(""))'
+    - name: refusalAfter
+      expression: 'variables.refusal.map(name, object.metadata.?annotations[?name].orValue(""))'
   validations:
     - expression: 'variables.after in [variables.before, ["", ""]] || variables.after[0] == request.userInfo.username'
       messageExpression: '"fedward.io/approved-by must be " + request.userInfo.username + ", the user who approves"'
+    - expression: 'variables.refusalAfter in [variables.refusalBefore, ["", ""]] || variables.refusalAfter[0] == request.userInfo.username'
+      messageExpression: '"fedward.io/declined-by must be " + request.userInfo.username + ", the user who declines"'

@@ -139,6 +139,193 @@ spec:
                         minimum: 1
                         maximum: 2147483648
                         exclusiveMaximum: true
+                    namespaces:
+                      type: array
+                      description: Namespaces of the hub whose jobs may use it; all if left out, none if empty
+                      maxItems: 64
+                      items:
+                        type: string
+                        pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                    until:
+                      type: string
+                      description: Last day (UTC) on which jobs may use it, such as 2027-12-31
+                      pattern: ^[0-9]{4}-[0-9]{2}-[0-9]{2}$
+                    approval:
+                      type: string
+                      description: Replaces the policy's approval
+                      enum:
+                      - automatic
+                      - manual
+                    privacy:
+                      type: object
+                      description: Each field that is set replaces the policy's
+                      properties:
+                        requiredFilters:
+                          type: array
+                          description: As in spec.privacy
+                          maxItems: 16
+                          items:
+                            type: object
+                            properties:
+                              name:
+                                type: string
+                                enum:
+                                - exclude
+                                - gaussianNoise
+                                - normClip
+                                - percentile
+                                - svt
+                                description: Which of them
+                              tensors:
+                                type: array
+                                minItems: 1
+                                maxItems: 64
+                                items:
+                                  type: string
+                                  maxLength: 256
+                                description: Shell patterns of tensors' names
+                              maxNorm:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: L2 norm that the update is scaled down to before noise is added
+                              multiplier:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Standard deviation of the noise over maxNorm
+                              delta:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                maximum: 1
+                                exclusiveMaximum: true
+                                description: "The \u03B4 for which \u03B5 is stated"
+                              keep:
+                                type: number
+                                maximum: 1
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Share of the parameters that leaves, the largest first
+                              clip:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Bound on the magnitude of what leaves
+                              epsilon1:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Privacy budget of the threshold, per released parameter
+                              epsilon2:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Privacy budget of the comparisons, per released parameter
+                              epsilon3:
+                                type: number
+                                minimum: 0
+                                exclusiveMinimum: true
+                                description: Privacy budget of the released values, per released parameter
+                              threshold:
+                                type: number
+                                minimum: 0
+                                description: Magnitude above which a parameter is released
+                            required:
+                            - name
+                            x-kubernetes-validations:
+                            - rule: '!has(self.clip) || self.name in [''percentile'', ''svt'']'
+                              message: clip goes with name percentile or svt only
+                            - rule: '!has(self.delta) || self.name in [''gaussianNoise'']'
+                              message: delta goes with name gaussianNoise only
+                            - rule: '!has(self.epsilon1) || self.name in [''svt'']'
+                              message: epsilon1 goes with name svt only
+                            - rule: '!has(self.epsilon2) || self.name in [''svt'']'
+                              message: epsilon2 goes with name svt only
+                            - rule: '!has(self.epsilon3) || self.name in [''svt'']'
+                              message: epsilon3 goes with name svt only
+                            - rule: '!has(self.keep) || self.name in [''percentile'', ''svt'']'
+                              message: keep goes with name percentile or svt only
+                            - rule: '!has(self.maxNorm) || self.name in [''gaussianNoise'', ''normClip'']'
+                              message: maxNorm goes with name gaussianNoise or normClip only
+                            - rule: has(self.maxNorm) || !(self.name in ['gaussianNoise', 'normClip'])
+                              message: name gaussianNoise and normClip needs maxNorm
+                            - rule: '!has(self.multiplier) || self.name in [''gaussianNoise'']'
+                              message: multiplier goes with name gaussianNoise only
+                            - rule: has(self.multiplier) || !(self.name in ['gaussianNoise'])
+                              message: name gaussianNoise needs multiplier
+                            - rule: '!has(self.tensors) || self.name in [''exclude'']'
+                              message: tensors goes with name exclude only
+                            - rule: has(self.tensors) || !(self.name in ['exclude'])
+                              message: name exclude needs tensors
+                            - rule: '!has(self.threshold) || self.name in [''svt'']'
+                              message: threshold goes with name svt only
+                        budget:
+                          type: object
+                          description: As in spec.privacy
+                          required: &id003
+                          - epsilon
+                          properties:
+                            epsilon:
+                              type: number
+                              description: "Total \u03B5"
+                              minimum: 0
+                              exclusiveMinimum: true
+                            delta:
+                              type: number
+                              description: "Total \u03B4"
+                              default: 1.0e-05
+                              minimum: 0
+                              exclusiveMinimum: true
+                              maximum: 1
+                              exclusiveMaximum: true
+                        patientBudget:
+                          type: object
+                          description: As in spec.privacy
+                          required: &id004
+                          - epsilon
+                          properties:
+                            epsilon:
+                              type: number
+                              description: "Total \u03B5 of all jobs"
+                              minimum: 0
+                              exclusiveMinimum: true
+                            delta:
+                              type: number
+                              description: "Total \u03B4 of all jobs"
+                              default: 0.0001
+                              minimum: 0
+                              exclusiveMinimum: true
+                              maximum: 1
+                              exclusiveMaximum: true
+                        requireSecureAggregation:
+                          type: boolean
+                          description: As in spec.privacy
+                        minCases:
+                          type: integer
+                          description: As in spec.privacy
+                          minimum: 0
+                        evaluation:
+                          type: object
+                          description: As in spec.privacy
+                          properties:
+                            maxMetrics:
+                              type: integer
+                              description: Metrics that leave with one evaluation; a job with a higher evaluation.maxMetrics
+                                is rejected
+                              minimum: 0
+                            maxClasses:
+                              type: integer
+                              description: A classifier with more classes releases no histograms; 0 withholds all
+                              minimum: 0
+                            intervals:
+                              type: boolean
+                              description: Release the sums over patients that confidence intervals need
+                              default: true
+                            trainAlone:
+                              type: boolean
+                              description: Admit jobs with evaluation.trainAlone
+                              default: true
                 x-kubernetes-validations:
                 - rule: size(self.filter(each, each.share == 'statistics')) <= 16
                   message: 'at most 16 datasets can have share: statistics'
@@ -505,8 +692,7 @@ spec:
                   budget:
                     type: object
                     description: For each dataset; no update leaves once it is spent
-                    required:
-                    - epsilon
+                    required: *id003
                     properties:
                       epsilon:
                         type: number
@@ -524,8 +710,7 @@ spec:
                   patientBudget:
                     type: object
                     description: For each dataset; admits only jobs with training.differentialPrivacy
-                    required:
-                    - epsilon
+                    required: *id004
                     properties:
                       epsilon:
                         type: number
@@ -546,8 +731,8 @@ spec:
                     default: false
                   minCases:
                     type: integer
-                    description: No metric, loss or count of fewer cases leaves, and a dataset with fewer training cases takes
-                      no part. With training.differentialPrivacy these are patients
+                    description: No metric or count of fewer patients leaves, and a dataset with fewer training patients takes
+                      no part. Cases are counted where a training program does not name its patients
                     default: 0
                     minimum: 0
                   evaluation:
@@ -766,6 +951,11 @@ spec:
                       description: Number of cases
                       minimum: 0
                       maximum: 10000000
+                    patients:
+                      type: integer
+                      description: Patients of the usable cases
+                      minimum: 0
+                      maximum: 10000000
                     labelled:
                       type: integer
                       description: Cases with a readable label map
@@ -789,6 +979,13 @@ spec:
                       description: Counts by warning; fedward data check explains them
                       maxProperties: 64
                       x-kubernetes-preserve-unknown-fields: true
+                    smallGroups:
+                      type: array
+                      description: Warnings and problems that too few patients have or lack to be shared
+                      maxItems: 64
+                      items:
+                        type: string
+                        pattern: ^[A-Za-z]{1,64}$
                     shared:
                       type: object
                       description: Exactly what the hub receives; nothing if left out

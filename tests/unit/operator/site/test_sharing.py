@@ -4,6 +4,7 @@ import subprocess
 import sys
 
 import pytest
+from tests.unit.imaging.survey.sites import liver, site
 from tests.unit.node.trainer.brats_folders import brats
 from tests.unit.operator.made_up_statistics import statistics
 from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, Api, policy, resource
@@ -71,6 +72,18 @@ def test_an_inspection_reports_statistics_only_on_request(tmp_path, monkeypatch,
     report = Report.read((tmp_path / "message").read_text())
     assert report.inspection.complete == 5
     assert (report.statistics and report.statistics.cases) == cases
+
+
+def test_a_warning_about_many_cases_of_one_patient_is_not_shared(tmp_path, monkeypatch):
+    data = site(tmp_path / "data", ["a", "b", "c", "d"], patientPattern="^(.)")
+    site(data, ["e1", "e2", "e3", "e4"], 0 * liver())
+    monkeypatch.setenv("FEDWARD_INSPECTION_MIN_CASES", "3")
+    monkeypatch.setenv("FEDWARD_INSPECTION_PARTS", str(tmp_path))
+    write_report(data, "auto", tmp_path / "message")
+    report = Report.read((tmp_path / "message").read_text())
+    assert (report.patients, report.warnings["LabelMapEmpty"]) == (5, 4)
+    result = RESULT.model_copy(update={"warnings": report.warnings, "small_groups": report.small_groups})
+    assert "LabelMapEmpty" not in shared_of(sharing().datasets[0], result, 3).warnings
 
 
 def test_an_earlier_operator_can_read_the_report(tmp_path):

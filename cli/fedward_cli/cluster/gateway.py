@@ -1,0 +1,91 @@
+"""Read a hospital's records in its gateway's pod. The gateway has no port for this: trainers can reach its ports."""
+
+from __future__ import annotations
+
+import base64
+import json
+import tarfile
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from fedward_cli.cluster.kubectl import ClusterError, find, kubectl, listed, piped, within
+from fedward_operator import naming
+from fedward_operator.api.policy import Budget
+from fedward_protocol.datasets.cohort import KEY_FILE
+
+_SEND_LOG = (
+    "import glob, os, sys, tarfile\n"
+    "with tarfile.open(fileobj=sys.stdout.buffer, mode='w|') as tar:\n"
+    "    for path in sorted(glob.glob('/audit/*.jsonl')): tar.add(path, os.path.basename(path))"
+)
+"""Not a module, so that it works in the gateway of every release."""
+
+
+@dataclass(frozen=True, slots=True)
+class Spent:
+    """The ε that a data set has spent: of whole updates (None if one had no guarantee), and of patients."""
+
+    updates: float | None
+    patients: float
+
+
+def find_gateway(namespace: str | None) -> str | None:
+    """Return the name of the running gateway's pod. One whose certificate has expired is not ready, but it runs."""
+    for pod in listed(kubectl, "pods", "-l", f"{naming.LABEL_COMPONENT}=gateway", *within(namespace)):
+        if pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]:
+            return str(pod["metadata"]["name"])
+    return None
+
+
+def copy_log(namespace: str | None, out: Path) -> None:
+    """Copy the files of the audit log into a folder.
+
+    Raises:
+        ClusterError: there is no gateway, or the copy broke.
+    """
+    try:
+        with piped(_python(namespace, "-c", _SEND_LOG)) as stream, tarfile.open(fileobj=stream, mode="r|") as tar:
+            for member in tar:
+                if (content := tar.extractfile(member)) is not None:
+                    (out / Path(member.name).name).write_bytes(content.read())
+    except tarfile.TarError as error:
+        raise ClusterError(f"the audit log was not copied completely ({error}); run the command again") from error
+
+
+def spent(namespace: str | None, dataset: str, budget: Budget | None) -> Spent:
+    return Spent(**ask(namespace, "spent", dataset, *(("--delta", str(budget.delta)) if budget else ())))
+
+
+def cohort_key(namespace: str | None) -> bytes:
+    """Return the key of the site's pseudonyms.
+
+    Raises:
+        ClusterError: there is none.
+    """
+    secret = find(kubectl, "secret", naming.COHORT_KEY, namespace)
+    if secret is None:
+        raise ClusterError(f"there is no Secret {naming.COHORT_KEY}; name the site's namespace with -n, or upgrade it")
+    return base64.b64decode(secret["data"][KEY_FILE])
+
+
+def ask(namespace: str | None, *question: str) -> Any:
+    """Return the answer of `fedward_node.gateway.records`.
+
+    Raises:
+        ClusterError: there is no gateway, or it is of an earlier release.
+    """
+    try:
+        return json.loads(kubectl(_python(namespace, "-m", "fedward_node.gateway.records", "/state", *question)))
+    except ClusterError as error:
+        if "No module named" in str(error):
+            raise ClusterError("this gateway's release keeps no cohorts; upgrade the site's chart") from error
+        raise
+
+
+def _python(namespace: str | None, *arguments: str) -> list[str]:
+    pod = find_gateway(namespace)
+    if pod is None:
+        where = f"the namespace {namespace}" if namespace else "kubectl's default namespace"
+        raise ClusterError(f"no gateway runs in {where}; name the site's namespace with -n")
+    return ["exec", pod, *within(namespace), "-c", "gateway", "--", "python3.11", *arguments]

@@ -1,0 +1,50 @@
+"""Copy an audit log, verify it against the last export, and write its summary."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from fedward_cli.cluster.gateway import copy_log
+from fedward_cli.errors import InputError
+from fedward_cli.study.audit_summary import write_summary
+from fedward_node.gateway.audit import Verdict, verify
+
+
+def export_log(source: Path | str | None, out: Path, head: str | None) -> Verdict:
+    """Export the log in a folder, or that of the gateway in a namespace.
+
+    A log that is not intact is exported too, as evidence, but it never replaces an earlier export.
+
+    Raises:
+        InputError, ClusterError: there is no log.
+    """
+    with TemporaryDirectory(prefix="fedward-") as name:
+        copy = Path(name)
+        if isinstance(source, Path):
+            _copy_files(source, copy)
+        else:
+            copy_log(source, copy)
+        if not any(copy.iterdir()):
+            raise InputError(f"{source or 'the gateway'}: has no audit log; name one site's, such as OUT/audit/SITE")
+        earlier = verify(out)
+        verdict = verify(copy, head)
+        if verdict.is_intact and earlier.records:
+            verdict = verify(copy, earlier.head)
+        if verdict.broken:
+            verdict = replace(verdict, broken=verdict.broken.replace(f"{copy}/", ""))
+        if verdict.broken and earlier.records:
+            return replace(
+                verdict, broken=f"{verdict.broken}; the earlier export in {out} is kept, so use another --out"
+            )
+        out.mkdir(parents=True, exist_ok=True)
+        _copy_files(copy, out)
+        write_summary(copy, verdict, out)
+    return verdict
+
+
+def _copy_files(source: Path, target: Path) -> None:
+    for path in source.glob("*.jsonl"):
+        shutil.copyfile(path, target / path.name)

@@ -1,0 +1,166 @@
+"""Summarise an audit log of any release by job and by month."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import astuple, dataclass, field, fields
+from pathlib import Path
+from typing import Any
+
+from rich.filesize import decimal
+
+from fedward_cli.report.rendering import render
+from fedward_cli.study.pages import plain
+from fedward_node.gateway.audit import Verdict, read_records
+from fedward_protocol.files import write_file
+from fedward_protocol.spreadsheets import csv_text
+
+PAGE = "summary.html"
+RELEASES = "releases.csv"
+EVENTS = "events.csv"
+
+Facts = Mapping[str, Any]
+
+_CHANGES = {
+    "left": "opted out",
+    "waiting": "new cases not used",
+    "missing": "cases missing",
+    "changed_scans": "cases with changed scans",
+    "changed_labels": "cases with changed labels",
+    "unknown_opt_outs": "opt-outs that name nobody",
+}
+
+
+@dataclass(slots=True)
+class Period:
+    """What left for one job, or of one data set without a job, in one month. A repeated transfer counts once."""
+
+    month: str
+    job: str
+    job_uid: str
+    dataset: str
+    updates: int = 0
+    update_bytes: int = 0
+    scores: int = 0
+    statistics: int = 0
+    spent_epsilon: float | None = None
+    spent_epsilon_of_patients: float | None = None
+
+    @property
+    def privacy_loss(self) -> str:
+        parts = [f"{self.spent_epsilon:.3g}"] if self.spent_epsilon else []
+        parts += [f"{self.spent_epsilon_of_patients:.3g} per patient"] if self.spent_epsilon_of_patients else []
+        return ", ".join(parts) or ("no guarantee" if self.updates else "")
+
+
+@dataclass(slots=True)
+class Job:
+    """The history of one job: times, and what happened."""
+
+    name: str
+    dataset: str
+    statement: Mapping[str, str] = field(default_factory=dict)
+    history: list[tuple[str, str]] = field(default_factory=list)
+    approver: str | None = None
+    has_sent: bool = False
+    has_cohort: bool = False
+
+
+class Summary:
+    """Collects the records of one log in their order."""
+
+    def __init__(self, records: Iterable[Facts]) -> None:
+        self.site = ""
+        self._jobs: dict[str, Job] = {}
+        self._periods: dict[tuple[str, str, str], Period] = {}
+        self._updates: set[tuple[str, int, str]] = set()
+        for record in records:
+            self._add(record["time"][:16].replace("T", " "), record["event"], record["facts"])
+
+    @property
+    def jobs(self) -> list[Job]:
+        return list(self._jobs.values())
+
+    @property
+    def periods(self) -> list[Period]:
+        return list(self._periods.values())
+
+    def _add(self, time: str, event: str, facts: Facts) -> None:
+        self.site = self.site or facts.get("site", "")
+        if event == "statistics":
+            self._period(time, facts).statistics += 1
+        if "job" not in facts:
+            return
+        job = self._jobs.setdefault(_uid(facts), Job(facts["job"], facts.get("dataset", "")))
+        job.statement = facts.get("study") or job.statement
+        job.has_cohort |= event == "cohort"
+        # Earlier releases have the approval only in the records of the job's trainer.
+        if facts.get("approved_by") and job.approver is None:
+            job.history.append((time, f"Runs with the approval of {facts['approved_by']}."))
+        job.approver = facts["by"] if event == "approved" else facts.get("approved_by", job.approver)
+        if event in ("update", "evaluation"):
+            if not job.has_sent:
+                job.history.append((time, "The first result left."))
+            job.has_sent = True
+            self._count(time, event, facts)
+        elif text := _sentence(event, facts):
+            job.history.append((time, text))
+
+    def _count(self, time: str, event: str, facts: Facts) -> None:
+        period = self._period(time, facts)
+        if event == "update":
+            update = (_uid(facts), facts["round"], facts["digest"])
+            if update in self._updates:
+                return
+            self._updates.add(update)
+            period.updates += 1
+            period.update_bytes += facts["nbytes"]
+            period.spent_epsilon = facts.get("spent_epsilon") or None
+            period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
+        period.scores += bool(facts.get("metrics") or facts.get("histograms"))
+
+    def _period(self, time: str, facts: Facts) -> Period:
+        month, uid, dataset = time[:7], _uid(facts), facts.get("dataset", "")
+        return self._periods.setdefault((month, uid, dataset), Period(month, facts.get("job", ""), uid, dataset))
+
+
+def write_summary(log: Path, verdict: Verdict, out: Path) -> Summary:
+    """Write the page and the tables of a log's intact records."""
+    summary = Summary(read_records(log))
+    write_file(out / PAGE, render("audit.html", summary=summary, verdict=verdict, plain=plain, size=decimal))
+    releases = [[each.name for each in fields(Period)], *map(astuple, summary.periods)]
+    events = [(time, job.name, job.dataset, plain(text)) for job in summary.jobs for time, text in job.history]
+    events.sort(key=lambda row: row[0])
+    # The byte order mark makes Excel read UTF-8.
+    write_file(out / RELEASES, csv_text(releases).encode("utf-8-sig"))
+    write_file(out / EVENTS, csv_text([("time", "job", "dataset", "event"), *events]).encode("utf-8-sig"))
+    return summary
+
+
+def _uid(facts: Facts) -> str:
+    return str(facts.get("job_uid") or facts.get("job", ""))
+
+
+def _sentence(event: str, facts: Facts) -> str | None:
+    who = f" by {facts['by']}" if facts.get("by") else ""
+    why = f": {facts['reason']}" if facts.get("reason") else ""
+    match event:
+        case "approved":
+            return f"Approved{who}."
+        case "declined":
+            return f"Declined{who}{why}."
+        case "withdrawn":
+            return f"The approval was withdrawn{who}{why}."
+        case "decline_lifted":
+            return "The refusal was removed."
+        case "rejected":
+            return f"Rejected by the policy: {facts['message']}."
+        case "cohort":
+            parts = ", ".join(f"{count} for {part}" for part, count in facts["patients"].items() if count)
+            changes = "".join(f"; {facts[name]} {text}" for name, text in _CHANGES.items() if facts.get(name))
+            return f"Patients: {parts or 'none'}{changes}. Cohort {facts['digest'][:12]}."
+        case "failure":
+            return f"The site failed{why}."
+        case "model_received":
+            return "The finished model was received."
+    return None

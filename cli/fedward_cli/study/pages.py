@@ -1,0 +1,82 @@
+"""Show a review in a terminal and as a page, and write out its code. No text from the hub is ever markup."""
+
+from __future__ import annotations
+
+import textwrap
+import unicodedata
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.report.rendering import render
+from fedward_cli.study.review import NEVER_LEAVES, Review, Row
+
+_WIDTH = 100
+_LABEL_WIDTH = 16
+_IN_SHORT_FORM = ("Data", "Program", "Differences")
+
+
+def plain(text: object) -> str:
+    """Return one line, without characters that control a terminal, reverse text or are invisible."""
+    return visible(" ".join(str(text).split()))
+
+
+def visible(code: str) -> str:
+    """Write such characters as escapes, so that a reader sees the code that Python sees."""
+    hidden = ("Cc", "Cf", "Cs", "Zl", "Zp")
+    text = code.replace("\r\n", "\n")
+    return "".join(
+        each if each in "\n\t" or unicodedata.category(each) not in hidden else ascii(each)[1:-1] for each in text
+    )
+
+
+def as_text(review: Review, *, is_short: bool = False) -> str:
+    """Return the review for a terminal; the short form is what `approve` shows."""
+    lines = [plain(f"{review.job} at {review.site}: {review.state}")]
+    lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
+    facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]
+    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital"]
+    for each in review.leaving[:1] if is_short else review.leaving:
+        lines += _bullets([f"{each.what}; {each.how_often}. Protection: {each.protection}."])
+    lines += _bullets(["Scores, counts and progress; fedward review lists them." if is_short else NEVER_LEAVES])
+    if review.warnings:
+        lines += ["", "Warnings, the gravest first", *_bullets(review.warnings)]
+    if review.appendix and not is_short:
+        lines += ["", "In full", *_rows(review.appendix)]
+    if review.code and not is_short:
+        lines += ["", "To read the code, add --code DIR or --html FILE."]
+    return "\n".join(lines)
+
+
+def as_html(reviews: Sequence[Review]) -> str:
+    """Return a page without scripts or links. Printed, each review fills one sheet, and the code follows."""
+    today = datetime.now(UTC).date()
+    return render("review.html", reviews=reviews, never_leaves=NEVER_LEAVES, today=today, plain=plain, visible=visible)
+
+
+def write_code(review: Review, folder: Path) -> None:
+    """Write the researcher's files into a new or empty folder.
+
+    Raises:
+        InputError: it has other files, or a path leads out of it.
+    """
+    if folder.exists() and any(folder.iterdir()):
+        raise InputError(f"--code {folder}: is not empty; name a new folder")
+    for name in review.code:
+        if "\0" in name or not (folder / name).resolve().is_relative_to(folder.resolve()):
+            raise InputError(f"the job's file {plain(name)} leads out of its folder; decline the job")
+    for name, text in review.code.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(text.encode())
+
+
+def _rows(rows: Iterable[Row]) -> Iterator[str]:
+    for label, text in rows:
+        first = f"  {label}".ljust(_LABEL_WIDTH)
+        yield textwrap.fill(plain(text), _WIDTH, initial_indent=first, subsequent_indent=" " * _LABEL_WIDTH)
+
+
+def _bullets(texts: Iterable[str]) -> Iterator[str]:
+    for text in texts:
+        yield textwrap.fill(plain(text), _WIDTH, initial_indent="  - ", subsequent_indent="    ")

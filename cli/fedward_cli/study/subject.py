@@ -1,0 +1,174 @@
+"""What is reviewed: a job with a hospital's policy, from that hospital's cluster or from the job's file."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from pydantic import ValidationError
+
+from fedward_cli.cluster import gateway
+from fedward_cli.cluster.approvals import SITE_JOBS, find_site_job, read_spec
+from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl, Object, kubectl, listed, within
+from fedward_cli.errors import InputError
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.job_file import JobFile, load_job
+from fedward_cli.jobs.plan import create_first_model
+from fedward_cli.jobs.traffic import traffic
+from fedward_cli.local.processes import check_trainer_installed
+from fedward_operator import conditions
+from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec
+from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
+from fedward_operator.site.admission import approval_digest, violates_privacy
+from fedward_operator.site.terms import find_refusal
+from fedward_operator.site.views import view_site_job
+from fedward_protocol.plan import Plan, explain_unreadable
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """A job at one site.
+
+    Attributes:
+        policy: with the terms of the job's data set; None if it is not known.
+        state: what has been decided so far.
+        objection: why the policy rejects the job.
+        inspected: the last inspection of the data set.
+        spent: of the data set's privacy budgets; None if that is not known.
+        approved_before: the other jobs on this data set that the hospital has approved.
+        traffic: as in `fedward plan`; empty if the model's size is not known.
+    """
+
+    plan: Plan
+    site: str
+    policy: SitePolicySpec | None
+    image: str | None
+    resources: Resources
+    state: str
+    digest: str | None = None
+    objection: str | None = None
+    inspected: InspectedDataset | None = None
+    spent: gateway.Spent | None = None
+    approved_before: tuple[SiteJobSpec, ...] = ()
+    traffic: tuple[tuple[str, str], ...] = ()
+
+
+def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
+    """Collect what the hospital's cluster knows about a SiteJob, as far as the user may read it.
+
+    Raises:
+        ClusterError: this release cannot read the job.
+    """
+    namespace = found["metadata"]["namespace"]
+    spec = read_spec(found)
+    try:
+        plan = Plan.parse(spec.plan.encode())
+    except ValidationError as error:
+        raise ClusterError(f"{found['metadata']['name']}: {explain_unreadable(error)}") from error
+    if plan.digest().hex() != spec.plan_digest:
+        raise ClusterError(f"{found['metadata']['name']}: its plan is not the one that its digest names; decline it")
+    policy, inspected = _read_policy(namespace, spec.dataset, run)
+    admitted = conditions.find((found.get("status") or {}).get("conditions") or (), "Admitted") or {}
+    is_rejected = admitted.get("status") == "False" and find_refusal(view_site_job(found)) is None
+    return Subject(
+        plan=plan,
+        site=spec.site,
+        policy=policy,
+        image=spec.image,
+        resources=spec.resources,
+        state=_state(found, spec, admitted),
+        digest=approval_digest(spec),
+        objection=admitted.get("message") if is_rejected else None,
+        inspected=inspected,
+        spent=_read_spent(namespace, spec.dataset, policy),
+        approved_before=tuple(_approved_before(found, run)),
+    )
+
+
+def at_hospital(name: str, namespace: str | None) -> Subject:
+    """Return a job of a hospital's cluster. Only the built-in task's model is measured: no foreign code runs here."""
+    subject = of_site_job(find_site_job(name, namespace))
+    model = subject.plan.model
+    return _measured(subject, ModelSource(network=model.network), None) if model.is_built_in else subject
+
+
+def of_file(file: Path) -> list[Subject]:
+    """Return a job's file for each site whose policy it has, or else once without a policy.
+
+    Raises:
+        InputError: the file is no valid job, or only a hub can complete it.
+    """
+    job = configure_job(load_job(file), lambda _: None)
+    if job.needs_hub:
+        raise InputError(
+            f"{file}: only the hub can complete this job, which has model.auto, a selector or no code; "
+            "review the file that fedward run --save writes"
+        )
+    plan = job.plan()
+    sites = [site for site in plan.sites if site in job.policies] or plan.training_sites[:1]
+    return [_measured(_of_job_file(job, plan, site), job.job.spec.model, job) for site in sites]
+
+
+def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:
+    spec = job.job.spec
+    policy = job.policies[site].spec if site in job.policies else None
+    objections = [each.message for each in violates_privacy(plan, policy.privacy, site)] if policy else []
+    state = "a draft that has not been submitted"
+    return Subject(plan, site, policy, spec.image, spec.resources, state, objection="; ".join(objections) or None)
+
+
+def _measured(subject: Subject, source: ModelSource, job: JobFile | None) -> Subject:
+    plan = subject.plan
+    try:
+        check_trainer_installed(source, job.code if job else None)
+        model = create_first_model(plan, Path(plan.job.name))
+    except InputError:
+        return subject
+    required = {subject.site: subject.policy.privacy.required_filters} if subject.policy else {}
+    return replace(subject, traffic=tuple(traffic(plan, model, required).items()))
+
+
+def _state(found: Object, spec: SiteJobSpec, admitted: Object) -> str:
+    job = view_site_job(found)
+    if job.decliner:
+        return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")
+    if job.approver and job.approved == approval_digest(spec):
+        return f"approved by {job.approver}"
+    if admitted.get("reason") == "ApprovalPending":
+        return "waits for your approval"
+    states = {"True": "admitted by your policy without an approval", "False": "rejected by your policy"}
+    return states.get(admitted.get("status", ""), "not decided yet")
+
+
+def _read_policy(namespace: str, dataset: str, run: Kubectl) -> tuple[SitePolicySpec | None, InspectedDataset | None]:
+    try:
+        (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
+        policy = SitePolicySpec.model_validate(found["spec"]).for_dataset(dataset)
+        results = map(InspectedDataset.model_validate, (found.get("status") or {}).get("datasets") or ())
+        return policy, next((each for each in results if each.name == dataset), None)
+    except (ForbiddenError, ValueError):  # also for none, or several
+        return None, None
+
+
+def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.Spent | None:
+    if policy is None or not (policy.privacy.budget or policy.privacy.patient_budget):
+        return None
+    try:
+        return gateway.spent(namespace, dataset, policy.privacy.budget)
+    except ClusterError:
+        return None
+
+
+def _approved_before(found: Object, run: Kubectl) -> Iterator[SiteJobSpec]:
+    """Yield the other approved jobs on the same data set, as long as the hub has not deleted them."""
+    # Not `listed`, which would alter the plans.
+    others = json.loads(run(["get", SITE_JOBS, "-o", "json", *within(found["metadata"]["namespace"])]))["items"]
+    for other in others:
+        is_approved = "approval" in (other.get("status") or {})
+        is_other = other["metadata"]["uid"] != found["metadata"]["uid"]
+        if is_approved and is_other and other["spec"]["dataset"] == found["spec"]["dataset"]:
+            with suppress(ClusterError):
+                yield read_spec(other)

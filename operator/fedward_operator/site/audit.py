@@ -1,0 +1,208 @@
+"""Send decisions about jobs, and releases of statistics, to the gateway for its audit log."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import json
+import logging
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+import grpc
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from pydantic import JsonValue
+
+from fedward_operator import conditions
+from fedward_operator.api.policy import SharedDataset
+from fedward_operator.conditions.values import DECLINED
+from fedward_operator.kube.client import ApiError, UnavailableError
+from fedward_operator.site.cache import SiteSettings
+from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore
+from fedward_operator.site.views import SiteJobView
+from fedward_protocol import rpc
+from fedward_protocol.logs import LogThrottle
+from fedward_protocol.pki import gateway_name
+from fedward_protocol.plan import Study
+from fedward_protocol.site_events import EventName, SiteEvent
+from fedward_protocol.wire.federation_pb2_grpc import FederationStub
+
+if TYPE_CHECKING:
+    from fedward_protocol.wire.federation_pb2_grpc import FederationAsyncStub
+
+Send = Callable[[SiteEvent], Awaitable[None]]
+
+_TIMEOUT_S = 10.0
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Queued:
+    """The last events that were queued about a SiteJob."""
+
+    uid: str
+    decision: SiteEvent | None = None
+    rejection: SiteEvent | None = None
+
+
+class AuditTrail:
+    """Queues events until the gateway has written them.
+
+    A decision takes effect at once, also while the gateway is down. Statistics leave only once they are recorded.
+
+    Args:
+        send: None for an operator that is started without --audit-log, as in 0.2; it records nothing.
+        now: the clock.
+    """
+
+    def __init__(self, send: Send | None, now: Callable[[], datetime]) -> None:
+        self._send = send
+        self._now = now
+        self._queue: dict[str, SiteEvent] = {}
+        self._has_events = asyncio.Event()
+        self._queued_for_jobs: dict[str, _Queued] = {}
+        self._queued_statistics: dict[str, str] = {}
+        self._recorded_statistics: dict[str, JsonValue] = {}
+
+    def observe(self, name: str, job: SiteJobView | None) -> None:
+        """Queue what has been decided about a SiteJob since it was last observed."""
+        if job is None:
+            self._queued_for_jobs.pop(name, None)
+            return
+        before = self._queued_for_jobs.get(name)
+        if before is None or before.uid != job.uid:
+            before = _Queued(job.uid)
+        admitted = conditions.find(job.status.get("conditions") or (), "Admitted") or {}
+        now = _Queued(job.uid, _decision(job, admitted, before.decision), _rejection(job, admitted))
+        for event, earlier in ((now.decision, before.decision), (now.rejection, before.rejection)):
+            if event is not None and event != earlier:
+                self._add(event)
+        self._queued_for_jobs[name] = now
+
+    def released(self, shared: Mapping[str, SharedDataset]) -> dict[str, SharedDataset]:
+        """Return what is in the audit log of the datasets, else only their names, and queue the rest.
+
+        The hub receives the same again with every heartbeat, so it is recorded when it changes, and once a day.
+        """
+        if self._send is None:
+            return dict(shared)
+        released = {}
+        for name, dataset in shared.items():
+            released[name] = SharedDataset(name=name)
+            if dataset == released[name]:
+                continue
+            content = dataset.model_dump(mode="json", by_alias=True, exclude_none=True, exclude={"name"})
+            event = _event("statistics", {"dataset": name, "shared": content}, self._now().date().isoformat())
+            if self._queued_statistics.get(name) != event.id:
+                self._queued_statistics[name] = event.id
+                self._add(event)
+            if self._recorded_statistics.get(name) == content:
+                released[name] = dataset
+        return released
+
+    async def flush(self) -> None:
+        """Send the queued events in their order; one that fails stays queued."""
+        while self._queue:
+            event = next(iter(self._queue.values()))
+            if self._send is not None:
+                await self._send(event)
+            del self._queue[event.id]
+            if event.event == "statistics":
+                self._recorded_statistics[str(event.facts["dataset"])] = event.facts["shared"]
+
+    async def run(self) -> None:
+        throttle = LogThrottle()
+        while True:
+            await self._has_events.wait()
+            self._has_events.clear()
+            try:
+                await self.flush()
+                throttle.reset()
+            except (grpc.aio.AioRpcError, ApiError, UnavailableError) as error:
+                cause = error.details() if isinstance(error, grpc.aio.AioRpcError) else str(error)
+                if throttle.should_log(type(error).__name__):
+                    _log.warning("the gateway does not take events for the audit log yet", extra={"error": cause})
+                await asyncio.sleep(RETRY_S)
+                self._has_events.set()
+
+    def _add(self, event: SiteEvent) -> None:
+        self._queue[event.id] = event
+        self._has_events.set()
+
+
+def gateway_sender(address: str, secrets: SecretStore, key: Ed25519PrivateKey, settings: SiteSettings) -> Send:
+    """Return a function that signs an event and has the gateway at `address` write it."""
+    name = gateway_name(settings.site, settings.federation)
+    options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", name), ("grpc.enable_http_proxy", 0))
+
+    async def send(event: SiteEvent) -> None:
+        trusted = (await secrets.read(CERTIFICATE)).get("ca.crt")
+        if not trusted:
+            raise UnavailableError("the site has not joined yet")
+        async with grpc.aio.secure_channel(address, rpc.channel_credentials(trusted), options) as channel:
+            stub: FederationAsyncStub = FederationStub(channel)
+            await stub.Record(event.sign(key), timeout=_TIMEOUT_S)
+
+    return send
+
+
+def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent | None) -> SiteEvent | None:
+    """Return the last decision of a person, by the job's status."""
+    was_approved = before is not None and before.event == "approved"
+    if admitted.get("reason") == DECLINED:
+        if not job.decliner:
+            return before  # the status is outdated
+        facts = _about(job) | {"by": job.decliner, "reason": job.decline_reason}
+        # An approval and its withdrawal may lie on either side of a restart, so the id is that of a refusal.
+        refusal = _event("declined", facts, job.uid, admitted["lastTransitionTime"])
+        if before is not None and before.id == refusal.id:
+            return before
+        return refusal.model_copy(update={"event": "withdrawn"}) if was_approved else refusal
+    if approval := job.status.get("approval"):
+        facts = {"by": approval["user"], "at": approval["time"], "digest": job.status.get("approvalDigest")}
+        return _event("approved", _about(job) | facts, job.uid)
+    # Somebody has removed annotations; only the API server's own audit log knows who.
+    if before is not None and was_approved:
+        return _event("withdrawn", _about(job) | {"by": None}, before.id)
+    if before is not None and before.facts.get("by"):
+        return _event("decline_lifted", _about(job) | {"by": None}, before.id)
+    return before
+
+
+def _rejection(job: SiteJobView, admitted: Mapping[str, Any]) -> SiteEvent | None:
+    """Return the policy's rejection of a job that has not ended."""
+    has_ended = conditions.find_outcome(job.status.get("conditions") or ()) is not None
+    if admitted.get("status") != "False" or admitted["reason"] == DECLINED or has_ended:
+        return None
+    facts = _about(job) | {"reason": admitted["reason"], "message": admitted.get("message", "")}
+    return _event("rejected", facts, job.uid, admitted["lastTransitionTime"])
+
+
+def _about(job: SiteJobView) -> dict[str, JsonValue]:
+    """Return the facts by which the gateway's own records name a job."""
+    source = job.spec["job"]
+    return {
+        "job": f"{source['namespace']}/{source['name']}",
+        "job_uid": source["uid"],
+        "dataset": job.spec["dataset"],
+        "plan": job.spec["planDigest"],
+        "study": dict(_statement(job.spec["plan"])),
+    }
+
+
+def _statement(plan: str) -> Iterator[tuple[str, str]]:
+    """Yield the researcher's statement, also of a plan that this release cannot run."""
+    try:
+        study = json.loads(plan).get("study") or {}
+        texts = {name: study.get(name) for name in Study.model_fields}
+    except (ValueError, AttributeError, RecursionError):
+        return
+    yield from ((name, text[:1000]) for name, text in texts.items() if isinstance(text, str))
+
+
+def _event(name: EventName, facts: dict[str, JsonValue], *occasion: str) -> SiteEvent:
+    text = json.dumps([name, facts, occasion], sort_keys=True)
+    return SiteEvent(id=hashlib.sha256(text.encode()).hexdigest(), event=name, facts=facts)

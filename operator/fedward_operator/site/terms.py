@@ -1,0 +1,51 @@
+"""Who may use a dataset and until when, a person's refusal of a job, and what makes a policy risky."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from fedward_operator.api.job import SiteJobSpec
+from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.conditions.values import DECLINED
+from fedward_operator.site.views import SiteJobView
+
+Objection = tuple[str, str]
+"""A reason and its message."""
+
+
+def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Iterator[Objection]:
+    """Yield what the terms of a job's dataset forbid. The researcher reads the messages."""
+    dataset = policy.dataset(job.dataset)
+    if dataset is None:
+        return
+    if dataset.namespaces is not None and job.job.namespace not in dataset.namespaces:
+        yield "NamespaceNotAllowed", f'the dataset "{dataset.name}" is not offered to the namespace {job.job.namespace}'
+    if dataset.has_ended(now):
+        yield "TermsEnded", f'the dataset "{dataset.name}" was offered until {dataset.until}'
+
+
+def seconds_until_terms_end(job: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> float | None:
+    """Return when a job has to be checked again although nothing changes; None if never."""
+    dataset = policy.dataset(job.dataset) if policy else None
+    if dataset is None or dataset.ends is None or dataset.has_ended(now):
+        return None
+    return (dataset.ends - now).total_seconds()
+
+
+def find_refusal(job: SiteJobView) -> Objection | None:
+    """Return what the researcher sees of a person's refusal: the reason that was given, and never the name."""
+    if not job.decliner:
+        return None
+    because = f": {job.decline_reason}" if job.decline_reason else ""
+    return DECLINED, f"the hospital has declined the job{because}"
+
+
+def risks(policy: SitePolicySpec) -> Iterator[Objection]:
+    """Yield what a data-protection officer would object to in a policy."""
+    terms = {dataset.name: policy.for_dataset(dataset.name) for dataset in policy.datasets}
+    if names := [name for name, each in terms.items() if each.approval == "automatic"]:
+        text = f"any researcher's code runs on {', '.join(names)} without approval; set approval: manual"
+        yield "ApprovalNotRequired", text
+    if names := [name for name, each in terms.items() if each.privacy.min_cases <= 1]:
+        yield "NoMinCases", f"scores of a single patient of {', '.join(names)} can leave; set privacy.minCases: 5"

@@ -1,0 +1,80 @@
+"""A hospital reviews, declines, approves and withdraws a job, and its real gateway records that."""
+
+import subprocess
+import sys
+
+import pytest
+from hack.federation.commands import fedward, run_kubectl
+from hack.federation.operators import POLICY, grant, jobs, read_secret, site_jobs
+from hack.kube.control_plane import free_ports
+from hack.kube.waiting import wait_until
+from tests.cluster.test_site_policy import APPROVER
+
+from fedward_node.gateway.audit import read_records
+
+pytestmark = pytest.mark.cluster
+
+STUDY = {"title": "Gliomas", "purpose": "To outline tumours.", "contact": "the study office", "ethics": "EK 12/26"}
+
+
+@pytest.fixture
+def start_gateway(federation, tmp_path):
+    processes = []
+
+    def start(site, port):
+        (tmp_path / "tls").mkdir()
+        for name, content in read_secret(federation.hospital, site, "fedward-gateway-tls").items():
+            (tmp_path / "tls" / name).write_bytes(content)
+        key = federation.hospital.request("GET", f"/api/v1/namespaces/{site}/configmaps/fedward-operator-key")
+        (tmp_path / "operator.pub").write_text(key["data"]["operator.pub"])
+        options = ["--state=state", "--audit=audit", "--tls=tls", "--operator-key=operator.pub"]
+        options += [f"--listen=127.0.0.1:{port}", f"--metrics=127.0.0.1:{free_ports(1)[0]}"]
+        processes.append(subprocess.Popen([sys.executable, "-m", "fedward_node.gateway", *options], cwd=tmp_path))
+
+    yield start
+    for process in processes:
+        process.kill()
+        process.wait()
+
+
+def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gateway, tmp_path):
+    terms = {"approval": "manual", "namespaces": [federation.namespace], "until": "2999-12-31"}
+    north = federation.invite("north", POLICY | {"datasets": [POLICY["datasets"][0] | terms]})
+    hospital = federation.hospital
+    (port,) = free_ports(1)
+    federation.start_hub()
+    federation.start_site(north, more=[f"--audit-log=127.0.0.1:{port}"])
+    federation.submit("brain", [north], study=STUDY)
+    federation.wait_for_site(reason="ApprovalPending")
+    grant(hospital, APPROVER, "ann", north, 1)
+    can_i = ("auth", "can-i", "patch", "sitejobs.fedward.io", "-n", north, "--as=ann")
+    wait_until("ann may decide", lambda: run_kubectl(hospital, *can_i).stdout == "yes\n")
+    ann = hospital.kubeconfig("ann")
+
+    def as_ann(*arguments):
+        done = fedward(hospital, "--kubeconfig", ann, *arguments, "brain", "-n", north)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    forged = ("annotate", "sjob", *site_jobs(hospital, north), "-n", north, "fedward.io/declined-by=bob")
+    assert "declined-by must be ann" in run_kubectl(hospital, *forged, kubeconfig=ann).stderr
+    as_ann("decline", "--reason=no ethics vote yet")
+    assert federation.wait_for_site(reason="Declined")["message"].endswith(": no ethics vote yet")
+    wait_until(
+        "the job says so", lambda: "cannot reach its quorum" in federation.condition("brain", "Running")["message"]
+    )
+    assert '"ann"' not in str(federation.get("brain")).replace("'", '"')
+
+    start_gateway(north, port)  # the refusal has waited for it
+    assert "EK 12/26" in as_ann("approve", "--yes")
+    wait_until("a trainer", lambda: jobs(hospital, north))
+    assert "Withdrew" in as_ann("decline")
+    wait_until("no trainer", lambda: jobs(hospital, north), is_it=lambda left: not left)
+
+    def decisions():
+        return [
+            (each["event"], each["facts"]["by"]) for each in read_records(tmp_path / "audit") if "by" in each["facts"]
+        ]
+
+    expected = [("declined", "ann"), ("approved", "ann"), ("withdrawn", "ann")]
+    wait_until("the decisions are recorded", decisions, is_it=lambda found: found == expected)

@@ -1,0 +1,106 @@
+"""One run whose data change: a patient opts out in round 2, and patients are added before it is continued."""
+
+import csv
+import subprocess
+import sys
+from collections import Counter
+
+import numpy as np
+import pytest
+from hack.kube.waiting import wait_until
+from tests.process import cohort_program
+from tests.process.cohort_program import add_patients
+
+from fedward_cli.results import read_result
+from fedward_cli.runs.folder import Folder
+from fedward_cli.study.leaving import allowance_of, what_leaves
+from fedward_node.gateway.audit import read_records
+from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.tensors import read_tensors
+
+pytestmark = pytest.mark.process
+
+FEDWARD = (sys.executable, "-m", "fedward_cli.main")
+RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")
+STAYS_OR_NAMES_THE_JOB = {"token", "job", "job_uid", "attempt", "dataset", "plan", "aggregator", "round", "model"}
+CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful"}
+
+
+def training_patients(count):
+    everyone = {f"patient-{number}" for number in range(count)}
+    others = everyone - validation_patients(everyone, everyone, 0.2, 0)
+    training = others - reserve_for_test(others, everyone, round(0.2 * count), 0)
+    return {int(name.removeprefix("patient-")) for name in training}
+
+
+LEAVING = min(training_patients(20))
+
+
+def fedward(root, *arguments):
+    done = subprocess.run(arguments, cwd=root, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.fixture(scope="module")
+def study(tmp_path_factory):
+    """Return the run's folder, and its plan and audit records before it was continued."""
+    root = tmp_path_factory.mktemp("study")
+    folder = Folder(root / "out")
+    add_patients(root / "north", range(20))
+    (root / "north/pause").touch()
+    with subprocess.Popen([*RUN, "--rounds=3"], cwd=root, stdout=subprocess.DEVNULL) as run:
+        try:
+            wait_until("round 2 trains", lambda: "PAUSED" in folder.tail("trainer-north") or run.poll() is not None)
+            (root / "north/opt-out.txt").write_text(f"patient-{LEAVING}\n")
+        finally:
+            (root / "north/pause").unlink()
+    assert run.returncode == 0
+    first = folder.read_plan(), list(read_records(folder.audit("north")))
+    add_patients(root / "north", range(20, 60))
+    fedward(root, *RUN, "--rounds=4")
+    return folder, *first
+
+
+def test_the_cohort_stays_and_an_opt_out_counts_from_the_next_round(study):
+    folder, *_ = study
+    assert training_patients(20) - training_patients(60)  # these would be scored without a cohort
+    expected = np.zeros(cohort_program.MOST_PATIENTS)
+    expected[sorted(training_patients(20))] = 4
+    expected[LEAVING] = 2
+    assert read_tensors(folder.model)["trained"].tolist() == expected.tolist()
+    result = read_result(folder.out)
+    assert {(each.split, each.value, each.cases) for each in result.scores} == {("validation", 0, 4), ("test", 0, 4)}
+    assert "40 new cases wait for the next job" in [each.detail for each in result.problems]
+
+
+def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):
+    _, plan, records = study
+    logged = Counter(
+        fact
+        for record in records
+        if record["event"] in ("attend", "update", "evaluation")
+        for fact, value in record["facts"].items()
+        if value is not None and fact not in STAYS_OR_NAMES_THE_JOB | CHOSEN_BY_THE_GATEWAY
+    )
+    listed = list(what_leaves(plan, allowance_of(plan, "north", None)))
+    assert {fact for each in listed for fact in each.facts} - {"histograms", "reason"} == set(logged)
+    for fact in ("digest", "samples", "loss", "metrics", "moments"):
+        assert sum(each.most for each in listed if fact in each.facts) == logged[fact]
+
+
+def test_the_hospital_can_ask_which_jobs_used_a_patient(study):
+    out = study[0].out
+    ask = (*FEDWARD, "audit", "patient", f"--from={out}")
+    assert "1 case for training; has opted out since" in fedward(out, *ask, f"patient-{LEAVING}")
+    assert "no job's cohort has this patient" in fedward(out, *ask, "patient-59")
+
+
+def test_the_export_summarises_the_run(study, tmp_path):
+    log = study[0].audit("north")
+    assert "intact" in fedward(tmp_path, *FEDWARD, "audit", "export", f"--from={log}", "--out=audit")
+    rows = list(csv.DictReader((tmp_path / "audit/releases.csv").read_text("utf-8-sig").splitlines()))
+    assert sum(int(row["updates"]) for row in rows) == 4
+    page = (tmp_path / "audit/summary.html").read_text()
+    assert "11 for training, 4 for validation, 4 for test; 1 opted out; 40 new cases not used" in page
+    assert "patient-" not in page

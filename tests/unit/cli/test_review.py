@@ -1,0 +1,156 @@
+"""What a hospital reads before it approves a job, and in its exported audit log."""
+
+import csv
+from dataclasses import replace
+from html.parser import HTMLParser
+
+import pytest
+import yaml
+from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
+
+from fedward_cli.cluster.gateway import Spent
+from fedward_cli.errors import InputError
+from fedward_cli.study.pages import as_html, as_text, write_code
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import Subject
+from fedward_node.gateway.audit import AuditLog
+from fedward_operator.api.job import Resources
+from fedward_protocol.plan import Evaluation, Model, Rounds, Script, Study
+
+MARKUP = '<script>alert(1)</script><img src=x onerror="alert(2)">\x1b[2J\u202e'
+NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
+
+
+def subject(plan=None, rules=None, **fields):
+    given = Subject(plan or plan_for(), "north", rules or policy(), None, Resources(), "waits for your approval")
+    return replace(given, **fields)
+
+
+def script(**files):
+    return Model(script=Script(files={"train.py": "import fedward\n", **files}))
+
+
+def tags_of(page):
+    found = set()
+    parser = HTMLParser()
+    parser.handle_starttag = lambda tag, _: found.add(tag)
+    parser.feed(page)
+    return found
+
+
+def test_text_from_the_hub_is_never_markup_and_hides_nothing():
+    study = Study(title=MARKUP, purpose=MARKUP, contact=MARKUP, ethics=MARKUP)
+    model = Model(script=Script(entry=MARKUP, args=(MARKUP,), files={MARKUP: MARKUP}))
+    found = review(subject(plan_for(study=study, model=model), approved_before=(site_job(),), objection=MARKUP))
+    page = as_html([found])
+    assert not tags_of(page) & {"script", "img"}
+    for shown in (page, as_text(found), as_text(found, is_short=True)):
+        assert "\x1b" not in shown
+        assert "\u202e" not in shown
+        assert "\\u202e" in shown
+        assert "own statement" in shown
+
+
+def test_the_job_and_the_policy_together_protect_what_leaves():
+    rules = policy(
+        datasets=[{"name": "brats", "volume": VOLUME, "privacy": {"minCases": 10}}],
+        privacy={"requiredFilters": [NOISE], "budget": {"epsilon": 8}, "evaluation": {"maxMetrics": 3}},
+    ).for_dataset("brats")
+    plan = plan_for(rounds=Rounds(count=30, quorum=1, deadline_s=60, grace_s=1))
+    found = review(subject(plan, rules, spent=Spent(updates=5.0, patients=0)))
+    update, _, scores, *_ = found.leaving
+    assert ("noise of 10" in update.protection, update.how_often) == (True, "each round, 30 times")
+    assert ("up to 3 means" in scores.what, "10 or more patients" in scores.protection) == (True, True)
+    # The table in docs/privacy.md rounds it to 4.9 for this noise and 30 rounds.
+    assert dict(found.facts)["Privacy loss"].startswith("ε = 4.87 ")
+    assert "3 of your budget of 8 is left" in dict(found.facts)["Privacy loss"]
+    assert any("budget may be spent" in each for each in found.warnings)
+
+
+def test_an_external_site_is_told_that_no_update_leaves():
+    plan = plan_for(evaluation=Evaluation(external_sites=("north",)))
+    facts = [fact for each in review(subject(plan)).leaving for fact in each.facts]
+    assert ("digest" in facts, facts.count("metrics")) == (False, 1)
+
+
+def test_foreign_code_is_the_gravest_warning_and_is_written_out(tmp_path):
+    assert not any("Foreign code" in each for each in review(subject()).warnings)
+    found = review(subject(plan_for(model=script(**{"nets.unet.py": "pass\n"}))))
+    assert found.warnings[0].startswith("Foreign code")
+    write_code(found, tmp_path / "code")
+    assert (tmp_path / "code/nets/unet.py").read_text() == "pass\n"
+    with pytest.raises(InputError, match="leads out"):
+        write_code(replace(found, code={"../escaped": ""}), tmp_path / "other")
+
+
+def test_a_job_is_compared_with_the_closest_approved_one():
+    close = plan_for(model=script(), seed=1)
+    plan = plan_for(model=script(**{"train.py": "import os\n"}))
+    found = review(subject(plan, approved_before=(site_job(), site_job(close))))
+    assert dict(found.facts)["Differences"].endswith("the code file train.py has changed; seed: was 1, is 0")
+
+
+def test_a_researcher_reviews_a_file_beforehand(tmp_path, command):
+    spec = {
+        "study": {"title": "Liver lesions", "contact": "the study office"},
+        "model": {"script": {"configMap": "code"}},
+        "data": {"dataset": "liver"},
+        "sites": {"names": ["north", "south"]},
+        "rounds": {"count": 5},
+    }
+    code = "import fedward, numpy\nfedward.connect({'w': numpy.zeros(250_000, 'f4')})\n"
+    documents = [
+        {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "liver"}, "spec": spec},
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "code"}, "data": {"train.py": code}},
+    ]
+    (tmp_path / "job.yaml").write_text(yaml.safe_dump_all(documents))
+    shown = " ".join(command("review", tmp_path / "job.yaml", "--html", tmp_path / "job.html").out.split())
+    for text in ("Liver lesions", "policy is not known", "each round 1.0 MB out", "lacks: purpose, ethics"):
+        assert text in shown
+    assert "numpy.zeros(250_000" in (tmp_path / "job.html").read_text()
+
+
+JOB = {"job": "research/liver", "job_uid": "uid-1", "dataset": "liver"}
+
+
+def test_an_export_has_the_decisions_and_counts_a_repeated_update_once(tmp_path, command):
+    with AuditLog(tmp_path / "log", {"site": "north"}) as log:
+        log.append("approved", JOB | {"by": "ann", "study": {"title": MARKUP}})
+        for number in (1, 1, 2):
+            log.append("update", JOB | {"round": number, "digest": "a", "nbytes": 100, "metrics": {"dice": [1, 2]}})
+        log.append("withdrawn", JOB | {"by": "bob", "reason": MARKUP})
+        log.append("statistics", {"dataset": "liver", "shared": {"cases": 20}})
+    command("audit", "export", "--from", tmp_path / "log", "--out", tmp_path / "out")
+
+    def table(name):
+        return list(csv.DictReader((tmp_path / "out" / name).read_text("utf-8-sig").splitlines()))
+
+    totals = [
+        sum(int(row[name]) for row in table("releases.csv")) for name in ("updates", "update_bytes", "statistics")
+    ]
+    assert totals == [2, 200, 1]
+    assert [row["event"][:33] for row in table("events.csv")][::2] == [
+        "Approved by ann.",
+        "The approval was withdrawn by bob",
+    ]
+    assert not tags_of((tmp_path / "out/summary.html").read_text()) & {"script", "img"}
+    command("audit", "verify", tmp_path / "out")
+
+
+def test_an_export_notices_a_log_that_was_cut_or_changed(tmp_path, command):
+    with AuditLog(tmp_path / "log") as log:
+        log.append("approved", JOB | {"by": "ann"})
+        log.append("declined", JOB | {"by": "bob"})
+    export = ("audit", "export", "--from", tmp_path / "log", "--out")
+    command(*export, tmp_path / "out")
+    path = max((tmp_path / "log").glob("*.jsonl"))
+    whole = path.read_text()
+
+    path.write_text("".join(whole.splitlines(keepends=True)[:-1]))
+    assert "cut off the end" in command(*export, tmp_path / "out", code=1).err
+    assert (tmp_path / "out" / path.name).read_text() == whole
+
+    path.write_text(whole.replace('"bob"', '"eve"'))
+    command(*export, tmp_path / "new", code=1)
+    page = (tmp_path / "new/summary.html").read_text()
+    assert ("NOT intact" in page, "eve" in page.split("<body>")[1]) == (True, False)

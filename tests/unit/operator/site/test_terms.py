@@ -1,0 +1,139 @@
+"""The terms of single datasets, and what the operator sends to the audit log."""
+
+import base64
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from tests.unit.operator.site.conftest import NOW, SETTINGS, VOLUME, policy, resource, site_job
+
+from fedward_operator import naming
+from fedward_operator.api.policy import InspectedDataset, SharedDataset
+from fedward_operator.site import resources
+from fedward_operator.site.admission import admit
+from fedward_operator.site.audit import AuditTrail
+from fedward_operator.site.membership import offer_of
+from fedward_operator.site.sharing import shared_of, within_terms
+from fedward_operator.site.terms import risks, seconds_until_terms_end
+from fedward_operator.site.views import view_site_job
+from fedward_protocol import job_token
+
+CLIP = {"name": "normClip", "maxNorm": 1}
+
+
+def offering(general=None, **terms):
+    return policy(datasets=[{"name": "brats", "volume": VOLUME, **terms}], **general or {})
+
+
+@pytest.mark.parametrize(
+    ("general", "terms", "reason"),
+    [
+        ({}, {"namespaces": ["research"], "until": "2026-03-04"}, None),
+        ({}, {"until": "9999-12-31"}, None),
+        ({}, {"namespaces": ["other"]}, "NamespaceNotAllowed"),
+        ({}, {"namespaces": []}, "NamespaceNotAllowed"),
+        ({}, {"until": "2026-03-03"}, "TermsEnded"),
+        ({}, {"approval": "manual"}, "ApprovalPending"),
+        ({"approval": "manual"}, {"approval": "automatic"}, None),
+        ({}, {"privacy": {"requireSecureAggregation": True}}, "SecureAggregationRequired"),
+        ({"privacy": {"requireSecureAggregation": True}}, {"privacy": {"minCases": 5}}, "SecureAggregationRequired"),
+    ],
+)
+def test_a_dataset_has_its_own_terms(general, terms, reason):
+    verdict = admit(site_job(), offering(general, **terms), "image", None, NOW)
+    assert getattr(verdict, "reason", None) == reason
+
+
+def test_a_token_has_the_datasets_privacy_and_ends_with_its_last_day():
+    rules = offering({"privacy": {"requiredFilters": [CLIP]}}, until="2026-03-05", privacy={"minCases": 7})
+    job = view_site_job(resource("brain", site_job(), labels={naming.LABEL_INITIAL_JOB: "earlier"}))
+    key = Ed25519PrivateKey.generate()
+    settings = replace(SETTINGS, cohort_key=b"k" * 32)
+    files = resources.token_secret(job, site_job(), rules.for_dataset("brats"), "", key, settings, NOW)["data"]
+    token = job_token.verify(base64.b64decode(files["job-token"]), key.public_key(), NOW, "north")
+    assert (token.min_cases, len(token.required_filters), token.initial_job) == (7, 1, "earlier")
+    assert token.expires == datetime(2026, 3, 6, tzinfo=UTC)
+    assert seconds_until_terms_end(site_job(), rules, NOW) == 36 * 3600
+    assert base64.b64decode(files["cohort-key"]) == b"k" * 32
+
+
+def test_counts_follow_the_datasets_own_terms():
+    rules = offering(share="counts", privacy={"minCases": 10}, until="2026-03-04")
+    nine, ten = (InspectedDataset(name="brats", basis="0" * 32, cases=cases) for cases in (9, 10))
+    assert shared_of(rules.datasets[0], nine, 0).cases is None
+    assert offer_of(rules, {"brats": 9})["cases"] == {}
+    shared = {"brats": shared_of(rules.datasets[0], ten, 0)}
+    assert [within_terms(rules, shared, now)["brats"].cases for now in (NOW, NOW + timedelta(hours=12))] == [10, None]
+
+
+def test_a_policy_without_approval_or_min_cases_is_risky():
+    assert [reason for reason, _ in risks(policy())] == ["ApprovalNotRequired", "NoMinCases"]
+    assert not list(risks(offering({"approval": "manual"}, privacy={"minCases": 5})))
+
+
+class Gateway:
+    def __init__(self):
+        self.events = []
+        self.is_down = False
+
+    async def send(self, event):
+        if self.is_down:
+            raise ConnectionError
+        self.events.append(event)
+
+
+def seen(reason, second, approver=None, decliner=""):
+    status = {"Declined": "False", "ApprovalPending": "Unknown", "PolicyAllows": "True"}.get(reason, "False")
+    time = f"2026-03-04T12:00:{second:02}Z"
+    document = {"conditions": [{"type": "Admitted", "status": status, "reason": reason, "lastTransitionTime": time}]}
+    document |= {"approval": {"user": approver, "time": time}} if approver else {}
+    return replace(view_site_job(resource("brain", site_job())), status=document, decliner=decliner)
+
+
+async def test_each_decision_is_sent_once_and_in_order_after_an_outage():
+    gateway = Gateway()
+    trail = AuditTrail(gateway.send, lambda: NOW)
+    history = [
+        seen("ApprovalPending", 0),
+        seen("Declined", 1, decliner="ann"),
+        seen("PolicyAllows", 2, approver="bob"),
+        seen("Declined", 3, decliner="ann"),
+        seen("ApprovalPending", 4),
+        seen("PolicyAllows", 5, approver="bob"),
+        seen("ApprovalPending", 6),
+        seen("TermsEnded", 7),
+    ]
+    gateway.is_down = True
+    for job in history:
+        trail.observe("brain", job)
+        trail.observe("brain", job)
+    with pytest.raises(ConnectionError):
+        await trail.flush()
+    gateway.is_down = False
+    await trail.flush()
+    assert [(each.event, each.facts.get("by")) for each in gateway.events] == [
+        ("declined", "ann"),
+        ("approved", "bob"),
+        ("withdrawn", "ann"),
+        ("decline_lifted", None),
+        ("approved", "bob"),
+        ("withdrawn", None),
+        ("rejected", None),
+    ]
+    restarted = AuditTrail(gateway.send, lambda: NOW)
+    restarted.observe("brain", history[3])
+    await restarted.flush()
+    assert gateway.events[-1].id == gateway.events[2].id  # so the gateway does not write it again
+
+
+async def test_statistics_leave_only_once_they_are_recorded():
+    gateway = Gateway()
+    trail = AuditTrail(gateway.send, lambda: NOW)
+    for cases in (20, 21):
+        shared = {"brats": SharedDataset(name="brats", cases=cases)}
+        assert trail.released(shared) == {"brats": SharedDataset(name="brats")}
+        await trail.flush()
+        assert trail.released(shared) == shared
+    await trail.flush()
+    assert [each.facts["shared"] for each in gateway.events] == [{"cases": 20}, {"cases": 21}]
