@@ -209,7 +209,6 @@ KINDS = (
             ("Round", ".status.progress"),
             ("Sites", ".status.participation"),
             ("Score", ".status.score"),
-            ("Queue", ".status.queuePosition"),
         ),
         wide=(
             ("Quorum", _condition("QuorumMet")),

@@ -34,9 +34,6 @@ spec:
     - name: Score
       type: string
       jsonPath: .status.score
-    - name: Queue
-      type: string
-      jsonPath: .status.queuePosition
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
