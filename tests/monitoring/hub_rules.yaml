@@ -74,6 +74,8 @@ tests:
   # Job j waits for a repair, and k for its node. The round of job l is late because it waits for its turn.
   - {series: 'fedward_operator_job_state{job_name="j",state="WaitingForRepair"}', values: _x10 1x50}
   - {series: 'fedward_operator_job_state{job_name="k",state="NodeUnreachable"}', values: _x10 1x50}
+  - {series: 'fedward_aggregator_round{job_name="j"}', values: 1x60}
+  - {series: 'fedward_aggregator_round{job_name="l"}', values: 1x60}
   - {series: 'fedward_operator_job_state{job_name="l",state="WaitingForTurn"}', values: 1x60}
   - {series: 'fedward_aggregator_state{job_name="l",state="Training"}', values: 1x60}
   - {series: 'fedward_aggregator_round_deadline_timestamp_seconds{job_name="l"}', values: 1x60}

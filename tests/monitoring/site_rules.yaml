@@ -97,3 +97,18 @@ tests:
     exp_samples:
     - {value: 1, labels: '{alertname="FedwardSiteOperatorMissing"}'}
     - {value: 1, labels: '{alertname="FedwardGatewayMissing"}'}
+
+- name: restored gateways
+  interval: 1m
+  input_series:
+  - {series: 'fedward_gateway_ledger_entries{site="grows"}', values: 1+1x30}
+  - {series: 'fedward_gateway_uncharged_rounds{site="grows"}', values: 0x30}
+  - {series: 'fedward_gateway_uncharged_rounds{site="old-state"}', values: 0x9 3x20}
+  - {series: 'fedward_gateway_ledger_entries{site="old-state-and-log",pod="a"}', values: 50x9 stale}
+  - {series: 'fedward_gateway_ledger_entries{site="old-state-and-log",pod="b"}', values: _x12 20x20}
+  promql_expr_test:
+  - expr: count by (alertname, site) (ALERTS{alertname="FedwardLedgerBehind",alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state"}'}
+    - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state-and-log"}'}

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 from hack.kube.waiting import PATIENCE_S, wait_until
+from tests.monitoring.operators import hub_page, site_page
 from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page, needs_prometheus, queries
 from tests.process.toy_federation import PROGRAM, config_map
 
@@ -20,15 +21,7 @@ pytestmark = [pytest.mark.process, needs_prometheus]
 
 SLOW_PROGRAM = Path(__file__).with_name("slow_program.py")
 SITES = ("north", "south")
-LABELS = {
-    "job_namespace": "research",
-    "job_name": "brain",
-    "site": "north",
-    "metric": "dice",
-    "state": "Training",
-    "dataset": "brats",
-    "kind": "FederatedJob",
-}
+VARIABLES = {"job_namespace": "research", "job_name": "brain", "site": "north", "metric": "dice"}
 JOB = """
 apiVersion: fedward.io/v1alpha1
 kind: FederatedJob
@@ -56,22 +49,6 @@ spec:
 """
 
 
-def operator_metrics(place: str) -> str:
-    """Return a sample of each metric of an operator in docs/metrics.md, because a local run has no operators."""
-    text = (
-        (CHARTS.parent / "docs/metrics.md").read_text().partition(f"## Operator at {place}\n")[2].partition("\n## ")[0]
-    )
-    common = re.findall(r"`(\w+)`", next((line for line in text.splitlines() if line.startswith("All samples")), ""))
-    values = LABELS | {"role": "hub" if place == "the hub" else "site"}
-    samples = []
-    for name, labels in re.findall(r"^\| `(\w+)` \| \w+ \| (.*?) \|", text, re.MULTILINE):
-        all_labels = ",".join(f'{each}="{values.get(each, 0)}"' for each in (*common, *re.findall(r"`(\w+)`", labels)))
-        value = 2 if name.endswith("_failures") else 1  # two failures raise an alert at once
-        samples.append(f"{name}{{{all_labels}}} {value}\n")
-    assert samples
-    return "".join(samples)
-
-
 def addresses(folder: Path) -> list[str]:
     """Find where the aggregator and the gateways of a local run serve their metrics."""
     commands = subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True).stdout
@@ -90,7 +67,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]
         stack.callback(run.wait, PATIENCE_S)
         stack.callback(run.send_signal, signal.SIGINT)
         run_pages = wait_until("all serve metrics", lambda: addresses(folder), is_it=lambda it: len(it) == 3)
-        pages = [stack.enter_context(metrics_page(operator_metrics(role))) for role in ("the hub", "a hospital")]
+        pages = [stack.enter_context(metrics_page(page)) for page in (hub_page(), site_page())]
         configuration = {
             "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
             "rule_files": [str(path) for path in CHARTS.glob("*/rules/*.yaml")],
@@ -103,8 +80,7 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]
 
 @pytest.mark.parametrize("dashboard", ["federation", "job", "site"])
 def test_every_query_of_a_dashboard_returns_data(prometheus: Prometheus, dashboard: str) -> None:
-    variables = {name: LABELS[name] for name in ("job_namespace", "job_name", "site", "metric")}
-    empty = queries(dashboard, **variables)
+    empty = queries(dashboard, **VARIABLES)
 
     def remaining() -> list[tuple[str, str]]:
         # Some panels have data only while a trainer trains, so each query has to return data once.

@@ -222,7 +222,7 @@ groups:
   - alert: FedwardAggregatorMissing
     expr: |-
       max by (job_namespace, job_name)
-        (fedward_operator_job_state{state=~"WaitingForQuorum|Training|Aggregating|Evaluating"}) == 1
+        (fedward_operator_job_state{state=~"WaitingFor(Admission|Turn|Repair|Quorum)|Training|Aggregating|Evaluating"}) == 1
         unless on (job_namespace, job_name) fedward_aggregator_round
     for: 5m
     labels: {severity: warning}

@@ -63,6 +63,17 @@ groups:
       description: '{{ $value | humanizePercentage }} is spent. When the budget is spent, no update trained on this data set leaves the site.'
       runbook_url: docs/alerts.md#fedwardbudgetnearlyspent
 
+  - alert: FedwardLedgerBehind
+    # If the audit log was restored too, only Prometheus remembers the ledger as it was.
+    expr: |-
+      max by (site) (fedward_gateway_uncharged_rounds) > 0
+        or max by (site) (max_over_time(fedward_gateway_ledger_entries[7d])) - max by (site) (fedward_gateway_ledger_entries) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: The privacy ledger has lost {{ $value }} entries
+      description: The gateway's state was lost or restored from a backup. The spent budget that it reports is too low.
+      runbook_url: docs/alerts.md#fedwardledgerbehind
+
   - alert: FedwardSiteCertificateExpiring
     expr: fedward_operator_membership_not_after_timestamp_seconds - time() < 7 * 86400
     for: 10m

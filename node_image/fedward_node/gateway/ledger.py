@@ -156,6 +156,16 @@ class Ledger:
         with self._transaction() as connection:
             return [name for (name,) in connection.execute("SELECT DISTINCT dataset FROM release ORDER BY dataset")]
 
+    def rounds(self) -> set[tuple[str, str, int]]:
+        """Return data set, job and round of every charged update."""
+        with self._transaction() as connection:
+            return set(connection.execute("SELECT dataset, job, round FROM reported"))
+
+    def count_releases(self) -> int:
+        """Return the number of charges, which never falls unless the file is replaced."""
+        with self._transaction() as connection:
+            return int(connection.execute("SELECT count(*) FROM release").fetchone()[0])
+
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import logging
+import math
 import signal
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -15,7 +16,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from fedward_node.gateway.audit import AuditLog
+from fedward_node.gateway.audit import AuditLog, read_records
+from fedward_node.gateway.continuity import count_uncharged
+from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.service import Gateway
 from fedward_protocol import logs, probes
@@ -71,6 +74,9 @@ async def _serve(chosen: argparse.Namespace) -> None:
     with AuditLog(chosen.audit, origin) as audit:
         metrics = Metrics(site)
         gateway = Gateway(chosen.state, audit.append, certificates, operator_key, metrics)
+        ledger = Ledger(chosen.state / "ledger.db")
+        metrics.uncharged.set(count_uncharged(ledger, read_records(chosen.audit)))
+        metrics.ledger_entries.set_function(lambda: _count_releases(ledger))
         metrics.watch_volumes(folders)
         metrics.watch_certificate(lambda: certificates.current().x509.not_valid_after_utc)
         server = Server(gateway.handler(), certificates, chosen.listen, require_client=False)
@@ -82,6 +88,13 @@ async def _serve(chosen: argparse.Namespace) -> None:
             sweeping.cancel()
             await server.stop(STOP_S)
     _log.info("stopped")
+
+
+def _count_releases(ledger: Ledger) -> float:
+    try:
+        return ledger.count_releases()
+    except RefusedError:  # the other metrics must still show a broken disk
+        return math.nan
 
 
 async def _sweep(gateway: Gateway) -> None:

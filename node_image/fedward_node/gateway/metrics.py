@@ -97,6 +97,10 @@ class Metrics:
         self._budget = gauge(
             "gateway_budget_epsilon", "Privacy budget of a dataset, likewise; absent without limit", "dataset", "unit"
         )
+        self.ledger_entries = gauge(
+            "gateway_ledger_entries", "Charges in the privacy ledger; falls only if it is replaced"
+        )
+        self.uncharged = gauge("gateway_uncharged_rounds", "Rounds that the audit log has and the ledger lacks")
         self._free = gauge("gateway_volume_free_bytes", "Free space of a volume", "volume")
         self._size = gauge("gateway_volume_size_bytes", "Size of a volume", "volume")
         self._expiry = gauge("gateway_certificate_not_after_timestamp_seconds", "When the site's certificate expires")

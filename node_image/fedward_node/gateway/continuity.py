@@ -1,0 +1,30 @@
+"""Notice a privacy ledger that was lost or restored from a backup, so that its spent budget is too low."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from fedward_node.gateway.ledger import Ledger
+
+_log = logging.getLogger(__name__)
+
+
+def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int:
+    """Return how many rounds the audit log records as sent and the ledger lacks, and log them by data set.
+
+    An update is charged before it is recorded, so the ledger is never behind unless it was replaced.
+    """
+    updates = (record["facts"] for record in records if record["event"] == "update")
+    # Earlier records are of updates that were charged without their job and round.
+    sent = {(each["dataset"], each["job_uid"], each["round"]) for each in updates if "reported_epsilon" in each}
+    missing = Counter(dataset for dataset, _, _ in sent - ledger.rounds())
+    for dataset, count in missing.items():
+        _log.error(
+            "the privacy ledger lacks updates that the audit log records, so its spent budget is too low; "
+            "restore a newer ledger, or lower the policy's budget by what the audit log shows",
+            extra={"dataset": dataset, "rounds": count},
+        )
+    return missing.total()
