@@ -39,6 +39,7 @@ nav:
       - Several jobs: queue.md
       - Upgrade: upgrading.md
       - Images: images.md
+      - Several jobs: queue.md
       - Monitoring: monitoring.md
       - Alerts: alerts.md
       - Troubleshooting: troubleshooting.md

@@ -16,7 +16,6 @@ LABEL_SIDE = "fedward.io/side"
 
 HUB_UID = "fedward.io/hub-uid"
 HUB_GENERATION = "fedward.io/hub-generation"
-TURN = "fedward.io/turn"
 RETRY = "fedward.io/retry"
 """On a SiteJob at a hospital: changing the value starts a failed trainer again."""
 RECORD = "fedward.io/record"

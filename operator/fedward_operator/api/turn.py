@@ -10,8 +10,9 @@ from enum import StrEnum
 
 from pydantic import ConfigDict, Field, ValidationError
 
-from fedward_operator import naming
 from fedward_operator.api.common import Resource
+
+ANNOTATION = "fedward.io/turn"
 
 
 class Demand(StrEnum):
@@ -37,12 +38,12 @@ class Turn(Resource):
 
     @property
     def annotations(self) -> dict[str, str]:
-        return {naming.TURN: self.model_dump_json(exclude_defaults=True)}
+        return {ANNOTATION: self.model_dump_json(exclude_defaults=True)}
 
 
 def read_turn(annotations: Mapping[str, str]) -> Turn | None:
     """Return a SiteJob's turn; None if its hub gives no turns that this release can read."""
     try:
-        return Turn.model_validate_json(annotations.get(naming.TURN, ""))
+        return Turn.model_validate_json(annotations.get(ANNOTATION, ""))
     except ValidationError:
         return None
