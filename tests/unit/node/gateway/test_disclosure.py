@@ -2,7 +2,12 @@
 
 import importlib.metadata
 
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from tests.unit.node.factories import refusal_of
+
 from fedward_node.gateway.disclosure import PROGRESS_BURST, RULES, Audited
+from fedward_protocol.reasons import Reason
+from fedward_protocol.site_events import SiteEvent
 from fedward_protocol.wire import federation_pb2 as pb
 
 SENT_TO_THE_HUB = (pb.SiteMessage, pb.FetchModelRequest, pb.UpdatePart)
@@ -82,3 +87,12 @@ async def test_a_flood_of_progress_leaves_as_heartbeats(site, hub):
         assert len(kinds) < 100 * PROGRESS_BURST
     assert kinds[:PROGRESS_BURST] == ["progress"] * PROGRESS_BURST
     call.cancel()
+
+
+async def test_only_the_operator_can_add_a_decision_and_a_repeated_one_counts_once(site):
+    event = SiteEvent(id="0" * 64, event="approved", facts={"by": "ann"})
+    assert await refusal_of(site.stub().Record(event.sign(Ed25519PrivateKey.generate()))) is Reason.JOB_TOKEN_FORGED
+    for _ in range(2):
+        await site.stub().Record(event.sign(site.operator))
+        await site.restart()
+    assert site.audit.records == [("approved", {"by": "ann"})]

@@ -1,0 +1,81 @@
+"""`fedward review` and `fedward audit` at a hospital, with a stand-in for kubectl that runs the gateway's programs."""
+
+import base64
+import json
+import sys
+from datetime import UTC, datetime
+
+import pytest
+from tests.unit.operator.site.conftest import plan_for, policy, resource, site_job
+
+from fedward_node.gateway.accounting import Cost
+from fedward_node.gateway.audit import AuditLog
+from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.ledger import Ledger
+from fedward_protocol.datasets.cohort import Cohort, CohortRecord, Member, key_id, pseudonym
+from fedward_protocol.plan import JobIdentity, Model, Script
+
+KUBECTL = """
+import os, sys
+from pathlib import Path
+
+here = Path(sys.argv[0]).parent
+if sys.argv[1] == "exec":
+    command = sys.argv[sys.argv.index("--") + 2 :]
+    moved = [each.replace("/audit", f"{here}/audit").replace("/state", f"{here}/state") for each in command]
+    os.execv(sys.executable, [sys.executable, *moved])
+if "--ignore-not-found" not in sys.argv or sys.argv[2] == "secret":
+    print((here / sys.argv[2]).read_text())
+"""
+KEY = b"k" * 32
+
+
+@pytest.fixture
+def pod(tmp_path, monkeypatch):
+    """Return the folder that stands for the cluster and for the gateway's volumes."""
+    folder = tmp_path / "pod"
+    (folder / "state").mkdir(parents=True)
+    (folder / "kubectl").write_text(f"#!{sys.executable}{KUBECTL}")
+    (folder / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(folder))
+    answer(folder, "pods", {"metadata": {"name": "gateway"}, "status": {"phase": "Running"}})
+    (folder / "secret").write_text(json.dumps({"data": {"cohort-key": base64.b64encode(KEY).decode()}}))
+    return folder
+
+
+def answer(pod, kind, *items):
+    (pod / kind).write_text(json.dumps({"items": items}))
+
+
+def test_a_review_has_the_hospitals_patients_and_its_remaining_budget(pod, command):
+    job = site_job(plan_for(model=Model(script=Script(files={"train.py": "raise SystemExit"}))))
+    answer(pod, "sitejobs.fedward.io", resource("brain-0123abcd", job))
+    inspected = {"name": "brats", "basis": "0" * 32, "complete": 118, "patients": 96}
+    rules = resource("north", policy(privacy={"budget": {"epsilon": 8}})) | {"status": {"datasets": [inspected]}}
+    answer(pod, "sitepolicies.fedward.io", rules)
+    Ledger(pod / "state/ledger.db").charge("brats", "earlier", Cost(pure=3.0), None)
+    shown = " ".join(command("review", "brain", "-n", "fedward").out.split())
+    assert "118 usable cases of 96 patients" in shown
+    assert "5 of your budget of 8 is left" in shown
+
+
+def test_a_name_that_two_groups_use_needs_its_namespace(pod, command):
+    other = site_job(job={"namespace": "other", "name": "brain", "uid": "9876543210"})
+    answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()), resource("brain-2", other))
+    assert "other/brain, research/brain" in command("decline", "brain", code=2).err
+
+
+def test_the_log_is_copied_from_the_gateway(pod, command, tmp_path):
+    with AuditLog(pod / "audit", {"site": "north"}) as log:
+        log.append("statistics", {"dataset": "brats", "shared": {"cases": 20}})
+    assert f"intact, 2 records, head {log.head}" in command("audit", "export", "--out", tmp_path / "out").out
+
+
+def test_a_patient_is_found_by_any_of_their_cases(pod, command):
+    store = CohortStore(pod / "state")
+    job = JobIdentity(name="liver", namespace="research", uid="uid-00001")
+    store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+    members = tuple(Member(pseudonym(KEY, case), pseudonym(KEY, "P1"), "test") for case in ("P1_a", "P1_b"))
+    store.write_cohort(job.uid, Cohort(key_id(KEY), members))
+    for name in ("P1", "P1_b"):
+        assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
