@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
 
 from pydantic import ValidationError
 
@@ -131,7 +132,7 @@ def _measured(subject: Subject, source: ModelSource, job: JobFile | None) -> Sub
     return replace(subject, traffic=tuple(traffic(plan, model, required).items()))
 
 
-def _state(found: Object, spec: SiteJobSpec, admitted: Object) -> str:
+def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str:
     job = view_site_job(found)
     if job.decliner:
         return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")

@@ -149,7 +149,7 @@ def survey(
 def _small_groups(
     notices: Sequence[Notice], patient_of: Mapping[str, str], cases: Sequence[MeasuredCase], min_cases: int
 ) -> tuple[str, ...]:
-    affected = defaultdict(set)
+    affected: defaultdict[str, set[str]] = defaultdict(set)
     for notice in notices:
         affected[notice.code].update(name for name in notice.cases if name in patient_of)
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.scores.estimates.predictions import MOST_CLASSES as MOST_CLASSES
 from fedward_protocol.scores.estimates.predictions import Floats, Predictions, by_class, share_below
 
@@ -131,7 +132,7 @@ def protect(histogram: Histogram, min_cases: int) -> Histogram:
     if min_cases <= 1:
         return histogram
     groups = (histogram.positive, histogram.negative)
-    if any(group.cells and group.patients < min_cases for group in groups):
+    if any(group.cells and is_small_group(group.patients, min_cases) for group in groups):
         return Histogram()
     positive, negative = (
         replace(group, cells=_merge(group.cells, lambda cell: cell.patients, min_cases)) for group in groups
