@@ -12,9 +12,10 @@ from pydantic import ValidationError
 
 from fedward_cli.errors import InputError, damaged
 from fedward_cli.jobs import machine
+from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
-from fedward_cli.jobs.site_data import SiteData, survey_sites
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec

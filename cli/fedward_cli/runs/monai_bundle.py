@@ -23,7 +23,7 @@ _AS_ONE_SLICE = (
 _SLICE_AXIS_LAST = (
     "$lambda x: monai.transforms.Orientation(('ASR', 'RSA', 'RAS')[x.shape[1:].index(1)], labels=None)(x)"
 )
-"""For a sagittal, coronal or axial slice on RAS axes."""
+"""Turns a sagittal, coronal or axial slice on RAS axes so that its single voxel is on the last axis."""
 _TO_RAS: dict[str, Any] = {"_target_": "Orientationd", "keys": "image", "axcodes": "RAS", "labels": None}
 _ORIENT_2D = (
     {"_target_": "Lambdad", "keys": "image", "func": _AS_ONE_SLICE},

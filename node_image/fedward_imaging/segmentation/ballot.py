@@ -28,4 +28,4 @@ class Ballot:
 
 
 def _dice(truth: NDArray[np.bool_], found: NDArray[np.bool_]) -> float:
-    return 2 * np.count_nonzero(truth & found) / max(1, np.count_nonzero(truth) + np.count_nonzero(found))
+    return 2 * int((truth & found).sum()) / max(1, int(truth.sum() + found.sum()))

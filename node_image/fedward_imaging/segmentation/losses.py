@@ -49,7 +49,7 @@ def compute_loss(
     if planes >= width:
         sums = add_up(logits, regions)
     else:
-        blocks = zip(logits.split(planes, dim=2), regions.split(planes, dim=2), strict=True)
+        blocks = zip(torch.split(logits, planes, dim=2), torch.split(regions, planes, dim=2), strict=True)
         parts = [checkpoint(add_up, *block, use_reentrant=False, preserve_rng_state=False) for block in blocks]
         sums = _Sums(*(torch.stack(each).sum(dim=0) for each in zip(*parts, strict=True)))
     dice = (2 * sums.overlap + _SMOOTHING) / (sums.size + _SMOOTHING)
