@@ -1,6 +1,7 @@
 """One run whose data change: a patient opts out in round 2, and patients are added before it is continued."""
 
 import csv
+import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -58,6 +59,7 @@ def study(tmp_path_factory):
     assert run.returncode == 0
     first = folder.read_plan(), list(read_records(folder.audit("north")))
     add_patients(root / "north", range(20, 60))
+    shutil.rmtree(folder.trainer("north") / "cohort")  # as with a lost pod, only the gateway has it
     fedward(root, *RUN, "--rounds=4")
     return folder, *first
 
