@@ -11,8 +11,9 @@ from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
+_COPY = "from the job that trained it, copy"
 _MOST_LEFT_OUT = 0.25
 """Share of a model's values in its input and output layers. Weights that differ in more are of another network."""
 
@@ -35,13 +36,20 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
         _check_trained(left_out, own, found, plan)
         sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
     weights = found | {name: own[name] for name in left_out}
-    if votes is not None:
-        keeps_votes = found_votes is not None and found_votes.shape == votes.shape and not left_out
-        weights[LARGEST_COMPONENT_VOTES] = found_votes if found_votes is not None and keeps_votes else votes
-    elif found_votes is not None and found_votes.max() > 0 and not plan["rounds"]["count"]:
-        detail = "model.initial keeps only the largest component of a region; copy training.largestComponent from "
-        raise RefusedError(Reason.TRAINING_FAILED, f"{detail}the job that trained it")
-    load_into(model, weights)
+    # A job that trains votes again, perhaps on other regions. One that only evaluates must score the same model.
+    if found_votes is not None and not plan["rounds"]["count"]:
+        if votes is not None and votes.shape == found_votes.shape:
+            votes = found_votes
+        elif found_votes.max() > LEAST_MAJORITY:
+            detail = f"model.initial keeps only the largest component of a region; {_COPY} training.largestComponent"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+    try:
+        load_into(model, weights if votes is None else weights | {LARGEST_COMPONENT_VOTES: votes})
+    except RefusedError as refused:
+        if plan["model"].get("network"):
+            detail = f"model.initial is another network ({refused.detail}); {_COPY} model.network"
+            raise RefusedError(refused.reason, detail) from refused
+        raise
     return left_out
 
 

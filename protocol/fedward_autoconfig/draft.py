@@ -36,8 +36,15 @@ class Draft:
     """A copy of the user's spec, and the choices that were added to it. The arguments are those of `configure`."""
 
     def __init__(
-        self, given: Mapping[str, Any], effort: Effort, *, has_sites_of_0_2: bool = False, has_pretrained: bool = True
+        self,
+        given: Mapping[str, Any],
+        effort: Effort,
+        *,
+        has_sites_of_0_2: bool = False,
+        has_pretrained: bool = True,
+        starts_from_resnet: bool = False,
     ) -> None:
+        self.starts_from_resnet = starts_from_resnet
         self.has_sites_of_0_2 = has_sites_of_0_2
         self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
@@ -53,10 +60,14 @@ class Draft:
         return self.get("training.differentialPrivacy") is not None
 
     @property
+    def filters(self) -> set[str]:
+        """The names of the job's privacy filters."""
+        return {each.get("name") for each in self.get("privacy.filters") or ()}
+
+    @property
     def has_noise(self) -> bool:
         """Whether differential privacy or a filter of the job adds noise to the updates."""
-        filters = {each.get("name") for each in self.get("privacy.filters") or ()}
-        return self.is_private or not filters.isdisjoint({"gaussianNoise", "svt"})
+        return self.is_private or not self.filters.isdisjoint({"gaussianNoise", "svt"})
 
     @property
     def has_resnet(self) -> bool:

@@ -38,6 +38,7 @@ def configure(
     memory_gib: float = 8,
     has_sites_of_0_2: bool = False,
     has_pretrained: bool = True,
+    starts_from_resnet: bool = False,
 ) -> Configuration:
     """Complete a job of the built-in segmentation task.
 
@@ -48,6 +49,7 @@ def configure(
         memory_gib: memory for a training step at each site.
         has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
         has_pretrained: whether pretrained weights are available for the first model.
+        starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -56,7 +58,13 @@ def configure(
         raise ConfigurationError(f"model.auto.effort is {effort!r}; set it to quick or full")
     if not 0 < memory_gib < math.inf:
         raise ConfigurationError("model.auto.memory must be more than 0, such as 8Gi")
-    draft = Draft(given, effort, has_sites_of_0_2=has_sites_of_0_2, has_pretrained=has_pretrained)
+    draft = Draft(
+        given,
+        effort,
+        has_sites_of_0_2=has_sites_of_0_2,
+        has_pretrained=has_pretrained,
+        starts_from_resnet=starts_from_resnet,
+    )
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 

@@ -102,6 +102,8 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         reason += "; the first work within slices"
     if draft.is_private:
         reason += "; narrow, because every parameter receives noise"
+    if draft.has_sites_of_0_2 and draft.is_quick:
+        reason += "; no pretrained network is considered, because a site or the job's image may have version 0.2"
     args = {
         "filters": topology.filters,
         "kernel_size": topology.kernels,

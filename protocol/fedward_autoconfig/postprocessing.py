@@ -14,8 +14,8 @@ _FEWEST_CASES = 30
 
 def choose_postprocessing(draft: Draft, pool: Pool) -> None:
     """Choose `training.largestComponent`. The sites' validation cases decide later whether the model applies it."""
-    # The votes come from validation patients, whom ε does not cover, and a job that does not train has none.
-    if draft.has_noise or draft.has_sites_of_0_2 or draft.get("rounds.count") == 0:
+    # The votes come from validation patients, whom ε does not cover, and a frozen model could not take them.
+    if draft.has_noise or draft.has_sites_of_0_2 or draft.get("model.trainable") is not None:
         return
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:

@@ -34,9 +34,11 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
     """Return whether the job trains a ResNetUNet: because it names one, or because that suits its data and effort."""
     if draft.get("model.network") is not None:
         return bool(draft.get("model.network.name") == RESNET_UNET)
+    if draft.starts_from_resnet:
+        return True
     # These were chosen with a DynUNet in mind, or name its tensors.
     given = ("training.patch", "training.spacing", "model.initial", "model.local", "model.trainable")
-    if any(draft.get(field) not in (None, []) for field in given):
+    if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
         return False
     # Batch normalisation mixes patients, and noise on millions of parameters would erase the pretraining.
     if not draft.is_quick or draft.has_noise or draft.has_sites_of_0_2:
@@ -106,7 +108,7 @@ def _choose_network(draft: Draft, pool: Pool, across: int | None) -> None:
     draft.choose("model.network.name", RESNET_UNET, reason)
     if across is not None:
         draft.choose("model.network.args.slice_axis", across, "the axis with the largest spacing")
-    if draft.has_pretrained and not is_given:
+    if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
         reason = f"the encoder starts from {RESNET_18.credit()}, which few cases and steps cannot replace"
         draft.choose("model.network.pretrained", RESNET_18.name, reason)
 

@@ -38,6 +38,8 @@ MAX_HEADER = 8 << 20
 
 LARGEST_COMPONENT_VOTES = "largest_component_votes"
 """The tensor of the built-in task that has the sites' votes on `training.largestComponent`."""
+LEAST_MAJORITY = 1e-3
+"""Averaged votes count as in favour above this. A tie leaves the rounding errors of encodings and masks."""
 STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES)
 """Buffers of torch's normalisation layers, and votes. They are averaged only: a step could make a variance negative."""
 

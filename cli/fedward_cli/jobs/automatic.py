@@ -22,6 +22,7 @@ from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import Layout
 
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """These may change between the attempts of a run."""
@@ -61,13 +62,23 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     has_gpu = bool(machine.gpus())
     try:
         limited = _within_gpu_memory(job.job, len(found.statistics))
-        explicit, choices = configured(limited, found.statistics, has_gpu=has_gpu)
+        explicit, choices = configured(
+            limited, found.statistics, has_gpu=has_gpu, starts_from_resnet=_is_resnet(job.weights)
+        )
         if out and _lacks_chosen_weights(job.job, explicit, say):
             explicit, choices = configured(limited, found.statistics, has_gpu=has_gpu, has_pretrained=False)
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+
+
+def _is_resnet(weights: Path | None) -> bool:
+    """Return whether a file has the weights of a ResNetUNet, as Fedward delivers them."""
+    try:
+        return weights is not None and "encoder.bn1.unit" in Layout.read(weights).offsets
+    except RefusedError:  # of another format, which the trainer reads
+        return False
 
 
 def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> bool:

@@ -84,7 +84,7 @@ def _method_notes(out: Path) -> Iterator[str]:
             "validation Dice. It cannot find a second, separate piece."
         )
     else:
-        yield "The model keeps all connected components, because validation showed no gain from dropping any."
+        yield "The model keeps all connected components."
 
 
 def read_settings(out: Path) -> dict[str, str]:

@@ -14,7 +14,7 @@ from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.specification import has_resnet, is_softmax, network_arguments, output_names
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
@@ -208,7 +208,7 @@ def _trained(plan: Plan) -> dict[str, str]:
     return {
         "tensors": loaded,
         "trained": f"${{name: each for name, each in @tensors.items() if name != {votes}}}",
-        "single_pieces": f"$[output for output, vote in zip({outputs}, @tensors[{votes}]) if vote > 0]",
+        "single_pieces": f"$[output for output, vote in zip({outputs}, @tensors[{votes}]) if vote > {LEAST_MAJORITY}]",
     }
 
 

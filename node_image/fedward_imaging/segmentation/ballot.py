@@ -15,7 +15,8 @@ _VOTE = 0.1
 class Ballot:
     """Collects how the rule changes the Dice of a site's validation cases. Only the sign of the sum leaves."""
 
-    def __init__(self, plan: Plan) -> None:
+    def __init__(self, plan: Plan, patients: int) -> None:
+        self._patients = patients
         self.gains = dict.fromkeys(plan.training.largest_component or (), 0.0)
 
     def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
@@ -23,7 +24,12 @@ class Ballot:
         self.gains[region] += _dice(truth, largest_component(found) & known) - _dice(truth, found & known)
 
     def votes(self) -> list[float]:
-        """Return the site's vote on each region; it abstains where the rule changes nothing."""
+        """Return the site's vote on each region; it abstains where the rule changes nothing.
+
+        It also abstains if the vote would be a statement about a single patient.
+        """
+        if self._patients < 2:
+            return [0.0] * len(self.gains)
         return [_VOTE * float(np.sign(gain)) for gain in self.gains.values()]
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import itertools
 import math
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -132,7 +133,11 @@ def segment_without_postprocessing(
 
     for tile in halved_until(origin.box, lambda box: count(box) <= max(most_logits, room)):
         fits_device = count(tile) <= max(_STITCHED_ON_GPU, room)
-        logits = _stitch(network, image, source(tile), plan, device if fits_device else torch.device("cpu"))
+        logits = None
+        with suppress(torch.OutOfMemoryError):  # another process may have taken the room
+            logits = _stitch(network, image, source(tile), plan, device) if fits_device else None
+        if logits is None:
+            logits = _stitch(network, image, source(tile), plan, torch.device("cpu"))
         for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= _BLOCK_VOXELS):
             _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
         del logits  # before the next tile's are allocated

@@ -14,6 +14,7 @@ from fedward.weights import read_weights
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
+from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_imaging.training.layers import check_layers, freeze, repair_variances
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Network, Plan
@@ -118,6 +119,10 @@ def check_network(plan: Plan) -> None:
         RefusedError: NETWORK_INVALID, with sizes that the network can take.
     """
     check_settings(plan)
+    axis = network_arguments(plan).get("mirror_axis")
+    if axis is not None and axis not in mirrored_axes(plan):
+        detail = f"model.network.args.mirror_axis is {axis}, which training.mirror leaves out; remove the argument"
+        raise RefusedError(Reason.NETWORK_INVALID, f"{detail}, because it would mix labels that belong to one side")
     problem = _try_patch(plan, plan.training.patch)
     if problem is None:
         return

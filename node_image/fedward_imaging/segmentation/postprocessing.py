@@ -11,12 +11,13 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedward_protocol.plan import Plan
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, TensorFile
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, TensorFile
 
 
 def chosen_regions(plan: Plan, votes: Sequence[float]) -> list[str]:
     """Return the regions of `training.largestComponent` for which the sites' weighted votes are in favour."""
-    return [region for region, vote in zip(plan.training.largest_component or (), votes, strict=True) if vote > 0]
+    regions = plan.training.largest_component or ()
+    return [region for region, vote in zip(regions, votes, strict=True) if vote > LEAST_MAJORITY]
 
 
 def regions_chosen_in(weights: Path, plan: Plan) -> list[str]:

@@ -10,9 +10,10 @@ from collections.abc import Mapping
 import torch
 from monai.networks.nets.resnet import ResNet
 from torch import nn
-from torch.nn.functional import interpolate
+from torch.nn.functional import batch_norm, interpolate
 
 _SIZE_MULTIPLE = 16
+_DEVIATIONS_PER_UNIT = 3.0
 
 
 class ResNetUNet(nn.Module):
@@ -55,6 +56,9 @@ class ResNetUNet(nn.Module):
         )
         # The last stage has three quarters of the parameters, all of which would travel in each round.
         del self.encoder.layer4
+        for name, layer in list(self.encoder.named_modules()):
+            if isinstance(layer, nn.BatchNorm2d):
+                self.encoder.set_submodule(name, ScaledBatchNorm2d(layer.num_features))
         self.decoder = nn.ModuleList(_block(*widths) for widths in ((256 + 128, 64), (64 + 64, 32), (32 + 64, 16)))
         self.head = nn.Conv2d(16, out_channels, kernel_size=1)
 
@@ -64,12 +68,15 @@ class ResNetUNet(nn.Module):
         With another number of channels, each gets an equal share of the response to a grey picture.
         """
         own = self.encoder.state_dict()
-        found = {name: weights[name] for name, each in own.items() if each.is_floating_point()}
+        found = {name: weights[name] for name, each in own.items() if each.is_floating_point() and name in weights}
         channels = own["conv1.weight"].shape[1]
         if channels != 3:
             grey = found["conv1.weight"].sum(dim=1, keepdim=True)
             found["conv1.weight"] = grey.repeat(1, channels, 1, 1) / channels
         self.encoder.load_state_dict(own | found)
+        for layer in self.encoder.modules():
+            if isinstance(layer, ScaledBatchNorm2d):
+                layer.choose_unit()
 
     def forward(self, images: torch.Tensor) -> torch.Tensor:
         """Return the logits (batch, out_channels, *size) of images (batch, in_channels, *size)."""
@@ -100,6 +107,38 @@ class ResNetUNet(nn.Module):
             features = block(torch.cat([interpolate(features, scale_factor=2.0), skipped], dim=1))
         logits: torch.Tensor = interpolate(self.head(features), scale_factor=2.0, mode="bilinear")
         return logits.contiguous()
+
+
+class ScaledBatchNorm2d(nn.BatchNorm2d):
+    """Batch normalisation that stores its running statistics in a fixed unit for each channel.
+
+    The variances of a pretrained ResNet reach thousands. Their changes would make up nearly the whole norm of an
+    update, and a privacy filter that clips the norm would leave nothing of the trained weights.
+    """
+
+    running_mean: torch.Tensor
+    running_var: torch.Tensor
+    unit: torch.Tensor
+
+    def __init__(self, channels: int) -> None:
+        super().__init__(channels)
+        self.register_buffer("unit", torch.ones(channels))
+        self.choose_unit()
+
+    def choose_unit(self) -> None:
+        """Convert running statistics that have no unit yet."""
+        self.unit = _DEVIATIONS_PER_UNIT * self.running_var.sqrt().clamp(min=1)
+        self.running_mean /= self.unit
+        self.running_var /= self.unit.square()
+
+    def forward(self, features: torch.Tensor) -> torch.Tensor:
+        mean = self.running_mean * self.unit
+        variance = self.running_var * self.unit.square()
+        result = batch_norm(features, mean, variance, self.weight, self.bias, self.training, eps=self.eps)
+        if self.training:
+            self.running_mean.copy_(mean / self.unit)
+            self.running_var.copy_(variance / self.unit.square())
+        return result
 
 
 def _block(in_channels: int, out_channels: int) -> nn.Module:

@@ -135,6 +135,7 @@ def _train(
     steps_per_epoch = math.ceil(len(cases) / size)
     total = task.steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
+    stepper.tolerate_overflows(total - done)
     loss_sum = checkpoint.state.get("loss", 0.0)
     batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=has_resnet(plan))
     seed = secrets.randbits(63) if private else task.seed
@@ -197,6 +198,7 @@ class _Stepper:
         self._task = task
         self._private = private
         self._overflows = 0
+        self._most_overflows = 0
         self.device = next(network.parameters()).device
         self._half = half_precision(self.device) if plan.training.amp else None
         if _uses_cpu_amp(network, plan.training):
@@ -206,6 +208,11 @@ class _Stepper:
         self._scaler = torch.amp.GradScaler(self.device.type, enabled=self._half == torch.float16)
         self._optimizer = _optimizer(network, plan.training, task.learning_rate)
         self._stateful: dict[str, Any] = {"network": network, "optimizer": self._optimizer, "scaler": self._scaler}
+
+    def tolerate_overflows(self, steps: int) -> None:
+        """In float16, skip steps whose loss is not finite, but never all of the round's remaining steps."""
+        if self._scaler.is_enabled():
+            self._most_overflows = min(_MOST_OVERFLOWS, steps - 1)
 
     def amp_scale(self) -> float | None:
         return self._scaler.get_scale() if self._scaler.is_enabled() else None
@@ -224,6 +231,7 @@ class _Stepper:
             group["lr"] = self._task.learning_rate * min(1.0, number / warmup)
         self._optimizer.zero_grad(set_to_none=True)
         value = math.nan
+        statistics = [(each, each.clone()) for each in self._network.buffers() if self._most_overflows]
         if self._private:
             self._private.set_gradient(trained_parameters(self._network), (self._loss([crop]) for crop in crops))
         else:
@@ -232,7 +240,11 @@ class _Stepper:
             self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
         self._scaler.step(self._optimizer)
         self._scaler.update()
-        return 0.0 if self._overflows else value
+        if not self._overflows:
+            return value
+        for buffer, before in statistics:  # the overflow has also entered the running statistics
+            buffer.copy_(before)
+        return 0.0
 
     def _loss(self, crops: Sequence[Crop]) -> torch.Tensor:
         images = torch.stack([crop.image for crop in crops])
@@ -243,7 +255,7 @@ class _Stepper:
         loss = loss + self._task.proximal_term(self._network)
         value = float(loss.detach())
         self._overflows = 0 if math.isfinite(value) else self._overflows + 1
-        if self._overflows > (_MOST_OVERFLOWS if self._scaler.is_enabled() else 0):
+        if self._overflows > self._most_overflows:
             detail = f"the loss became {value}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         return loss

@@ -16,7 +16,10 @@ from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
 _SAMPLE = 200_000
 """Voxels of a channel from which its distribution is estimated."""
 _SPECK = 0.02
-"""Share of a label's largest piece below which another piece counts as a slip in drawing."""
+"""Share of a label's largest piece below which another piece can be a slip in drawing."""
+_SPECK_VOXELS = 8
+_GAP_VOXELS = 2
+"""A slip is that tiny, or that close to the largest piece. Any other piece may be a second lesion."""
 
 
 class Scale(Enum):
@@ -172,12 +175,23 @@ def _shapes(scan: Scan, labels: Sequence[str], spacing: NDArray[np.float64]) -> 
 
 
 def _shape(mask: NDArray[np.bool_], spacing: NDArray[np.float64]) -> Shape:
-    sizes = np.sort(components(mask)[1])
+    numbered, sizes = components(mask)
     lengths = []
     for axis in np.argsort(spacing, kind="stable")[:2].tolist():
         lines = np.count_nonzero(np.diff(mask, axis=axis, prepend=False, append=False)) / 2
         lengths.append(float(sizes.sum() / lines * spacing[axis]))
-    return Shape(is_one_piece=len(sizes) == 1 or bool(sizes[-2] < _SPECK * sizes[-1]), thickness=min(lengths))
+    return Shape(is_one_piece=_is_one_piece(numbered, sizes), thickness=min(lengths))
+
+
+def _is_one_piece(numbered: NDArray[np.int32], sizes: NDArray[np.intp]) -> bool:
+    if np.count_nonzero(sizes >= _SPECK * sizes.max()) > 1:
+        return False
+    largest = 1 + int(sizes.argmax())
+    others = set((1 + np.flatnonzero(sizes > _SPECK_VOXELS)).tolist()) - {largest}
+    if not others:
+        return True
+    near = ndimage.maximum_filter(numbered == largest, size=2 * _GAP_VOXELS + 1)
+    return others <= set(np.unique(numbered[near]).tolist())
 
 
 def _channel(values: NDArray[np.float32], foreground: NDArray[np.bool_], quantiles: int) -> Channel:

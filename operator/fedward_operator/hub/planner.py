@@ -29,6 +29,7 @@ from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
+from fedward_protocol.plan.model import RESNET_UNET
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +151,13 @@ class Planner:
             requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
             has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
             versions = [each.offer.version if each else "" for each in self._heartbeats(sites).values()]
-            job, choices = configured(job, shared.statistics, has_gpu=has_gpu, versions=versions)
+            job, choices = configured(
+                job,
+                shared.statistics,
+                has_gpu=has_gpu,
+                versions=versions,
+                starts_from_resnet=self._starts_from_resnet(owner, spec),
+            )
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
         except UnresolvableError as error:
             return Problem("SpecInvalid", str(error)[:2048])
@@ -180,6 +187,13 @@ class Planner:
             return Problem("InitialModelMissing", f'the job "{source.job}", whose model this one starts from, {how}')
         digest = source.sha256 or (status.get("model") or {}).get("sha256")
         return digest or Problem("InitialModelMissing", f'the job "{source.job}" ended without a model')
+
+    def _starts_from_resnet(self, owner: Owner, spec: FederatedJobSpec) -> bool:
+        """Return whether the job continues from one for which `model.auto` chose a ResNetUNet."""
+        earlier = spec.model.initial and spec.model.initial.job
+        view = self._caches.jobs.get((owner.namespace, earlier)) if earlier else None
+        choices = (view.read()["status"].get("choices") if view else None) or ()
+        return any(each["field"] == "model.network.name" and RESNET_UNET in each["value"] for each in choices)
 
     async def _code(self, owner: Owner, spec: FederatedJobSpec) -> dict[str, str] | None:
         name = spec.model.config_map

@@ -93,6 +93,7 @@ def configured(
     has_gpu: bool,
     versions: Iterable[str] = (),
     has_pretrained: bool = True,
+    starts_from_resnet: bool = False,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
     """Replace `model.auto` by explicit fields, and return the reason for each; any other job stays as it is.
 
@@ -102,6 +103,7 @@ def configured(
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: of all sites of the job, also external ones; empty text for one that has not reported any.
         has_pretrained: whether pretrained weights are available for the first model.
+        starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
 
     Raises:
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
@@ -121,6 +123,7 @@ def configured(
             # The job's own image may be built on any release.
             has_sites_of_0_2=job.spec.image is not None or any(map(_is_before_0_3, versions)),
             has_pretrained=has_pretrained,
+            starts_from_resnet=starts_from_resnet,
         )
         spec = FederatedJobSpec.model_validate(made.spec)
     except ConfigurationError as error:

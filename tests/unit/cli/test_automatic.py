@@ -4,6 +4,7 @@ import numpy as np
 import pytest
 from tests.unit.cli.scans import LABELS, write_site
 from tests.unit.imaging.survey import sites
+from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
@@ -89,3 +90,15 @@ def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_
 
     assert (network.name, network.pretrained) == ("ResNetUNet", None)
     assert "training starts from random weights" in capsys.readouterr().out
+
+
+@pytest.mark.torch
+def test_a_job_continues_from_the_network_that_an_automatic_job_delivered(tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    first = start(tmp_path).plan
+    weights = agent.create_model(first, tmp_path)
+
+    job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+
+    assert configure_job(job, print).plan().model.network == first.model.network

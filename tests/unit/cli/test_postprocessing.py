@@ -17,17 +17,19 @@ UNET = {"name": "UNet", "args": {"channels": [8, 8], "strides": [2], "num_res_un
 
 
 def write_lesions(root, second_is_lesion):
-    """The validation case has a second bright spot, which the network will mark."""
+    """The validation cases have a second bright spot, which the network will mark."""
     truth = np.zeros((32, 32, 5), np.uint8)
     truth[4:16, 6:18, 1:4] = 1
     bright = truth.copy()
     bright[21:29, 21:29, 1:4] = 1
     affine = np.diag([1.0, 1.0, 4.0, 1.0])
-    for case, labels in (("a", bright), ("b", bright if second_is_lesion else truth)):
+    for case, labels in {"a": bright, **dict.fromkeys("bc", bright if second_is_lesion else truth)}.items():
         image = 100.0 + 100 * bright + np.random.default_rng(ord(case)).normal(0, 5, truth.shape)
         folders.save(root / f"imagesTr/{case}_0000.nii.gz", image.astype(np.float32), affine)
         folders.save(root / f"labelsTr/{case}.nii.gz", labels, affine)
-    return models.declare(root, ["MR"], {"lesion": 1})
+    models.declare(root, ["MR"], {"lesion": 1})
+    (root / "split.json").write_text('{"training": ["a"], "validation": ["b", "c"]}')
+    return root
 
 
 @pytest.mark.parametrize(
@@ -48,13 +50,14 @@ def test_validation_decides_and_all_predictions_follow(network, depth, activatio
     run = models.deliver(tmp_path / "run", plan, tmp_path / "s/2.safetensors")
     scan = data / "imagesTr/b_0000.nii.gz"
 
-    assert models.predict(run, scan, "--out", tmp_path / "out") == 0
+    assert models.predict(run, data / "imagesTr", "--out", tmp_path / "out") == 0
 
     found = models.voxels(tmp_path / "out/b.nii.gz")
     assert label(found).max() == (2 if second_is_lesion else 1)
-    score = models.dice(found == 1, models.voxels(data / "labelsTr/b.nii.gz") == 1)
-    assert after["metrics"]["dice"] == [pytest.approx(score), 1]
-    assert second_is_lesion or before["metrics"]["dice"][0] < score - 0.05
+    truth = models.voxels(data / "labelsTr/b.nii.gz") == 1
+    score = sum(models.dice(models.voxels(tmp_path / f"out/{case}.nii.gz") == 1, truth) for case in "bc")
+    assert after["metrics"]["dice"] == [pytest.approx(score), 2]
+    assert second_is_lesion or before["metrics"]["dice"][0] < score - 0.1
     assert np.array_equal(models.voxels(plain_monai(run / "bundle", [scan])).squeeze(), found)
 
 
@@ -72,3 +75,12 @@ def test_the_hub_averages_votes_without_momentum(tmp_path):
     aggregate(rule, updates, file("model", 0), [file("moment", -5)], tmp_path / "next", [tmp_path / "next-moment"])
 
     assert read_tensors(tmp_path / "next")["largest_component_votes"] == pytest.approx([0.05])
+
+
+@pytest.mark.parametrize(("patients", "vote"), [(1, 0), (2, 0.1)])
+def test_no_vote_is_about_a_single_patient(patients, vote):
+    from fedward_imaging.segmentation.ballot import Ballot
+
+    ballot = Ballot(models.organ_plan(largestComponent=["spleen"]), patients)
+    ballot.add("spleen", np.array([1, 1, 0, 0], bool), np.array([1, 1, 0, 1], bool), np.ones(4, bool))
+    assert ballot.votes() == [vote]

@@ -36,7 +36,7 @@ class Description(Frozen):
 
 def describe(plan: Plan, label_values: Sequence[LabelValue] | None) -> Description:
     """Describe a plan's model, with the values of its regions if they are known."""
-    model = Model(network=plan.model.network or Network(), local=plan.model.local)
+    model = Model(network=plan.model.network or Network(), local=plan.model.local, trainable=plan.model.trainable)
     values = tuple(label_values) if label_values else None
     data = plan.data.model_copy(update={"patient_pattern": None, "label_values": values})
     return Description(model=model, data=data, training=plan.training)

@@ -95,3 +95,44 @@ def test_a_variance_that_noise_made_negative_does_not_end_the_job(tmp_path):
     *_, evaluated = agent.run(plan, data, tmp_path / "noisy", tmp_path / "s", [{"trains": False}])
 
     assert evaluated["metrics"]["dice"][1] == 1
+
+
+def test_running_statistics_follow_torch_and_do_not_dominate_the_norm_of_an_update(published, tmp_path):
+    import torch
+    from safetensors.torch import load_file
+    from torchvision.models import resnet18
+
+    from fedward_imaging.segmentation.networks import load_network
+
+    plan = resnet_plan(["r", "g", "b"], RESNET_18.name)
+    first = agent.create_model(plan, tmp_path)
+    network = load_network(plan, first).train()
+    reference = resnet18()
+    reference.load_state_dict(load_file(published))
+    pictures = torch.randn(4, 3, 32, 32, generator=torch.Generator().manual_seed(0))
+    for _ in range(20):
+        network(pictures[..., None])
+        reference(pictures)
+
+    layer = network.encoder.bn1
+    torch.testing.assert_close(layer.running_var * layer.unit**2, reference.bn1.running_var, rtol=1e-3, atol=1e-6)
+    changes = [network.state_dict()[name].numpy() - values for name, values in read_tensors(first).items()]
+    assert np.sqrt(sum(np.square(each).sum() for each in changes)) < 20
+
+
+def test_a_mirrored_prediction_is_refused_for_labels_with_sides(tmp_path):
+    plan = folders.a_plan(
+        model={"network": {"name": "ResNetUNet", "args": {"mirror_axis": 0}}},
+        data={"dataset": "organs", "modalities": ["MR"], "regions": {"kidney_left": ["kidney_left"]}},
+        training={"patch": [32, 32, 1]},
+    )
+    with pytest.raises(RefusedError, match="mirror_axis is 0"):
+        agent.create_model(plan, tmp_path)
+
+
+def test_the_bundle_of_a_private_job_with_a_frozen_encoder_can_be_loaded(tmp_path):
+    from fedward_imaging.segmentation.networks import load_network
+    from fedward_imaging.segmentation.prediction.description import describe
+
+    plan = resnet_plan(trainable=["decoder.*", "head.*"], differentialPrivacy={"noiseMultiplier": 1})
+    assert not load_network(describe(plan, None).plan(), agent.create_model(plan, tmp_path)).training

@@ -28,3 +28,11 @@ def test_the_shape_of_a_rare_label_stays_at_the_site(tmp_path):
     sites.site(sites.site(tmp_path, mask=sites.liver(tumour=1)), ["other"])
     tumour = labels_of(tmp_path, min_cases=3)["tumour"]
     assert (tumour.one_piece, tumour.thickness) == (None, None)
+
+
+@pytest.mark.parametrize(("start", "is_one_piece"), [(31, True), (36, False)])
+def test_a_small_piece_is_a_second_lesion_if_it_lies_apart(start, is_one_piece, tmp_path):
+    mask = np.zeros((40, 24, 24), np.uint8)
+    mask[:30, 2:22, 2:22] = 1
+    mask[start : start + 3, 5:8, 5:8] = 1
+    assert labels_of(sites.site(tmp_path, mask=mask))["liver"].one_piece == is_one_piece

@@ -49,6 +49,7 @@ def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(d
         (THICK, {"training": {"patch": [64, 64, 16]}}),
         (THICK, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
         (THICK, {"privacy": {"filters": [{"name": "svt"}]}}),
+        (THICK, {"privacy": {"filters": [{"name": "exclude", "tensors": ["output_block.*"]}]}}),
         (THICK, {"model": {"network": {"name": "DynUNet"}}}),
     ],
 )
