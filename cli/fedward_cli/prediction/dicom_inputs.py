@@ -93,7 +93,7 @@ def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
     count = len({info.description for info in series if info.modality == "MR"})
     warning = f"MR series of {count} descriptions are all segmented; choose the model's sequence with --rules"
     warnings = [warning] if count > 1 else []
-    if any(info.content != "image" for info in series):
+    if any(info.content in ("raw", "map") for info in series):
         warnings.append(
             "unprocessed radiographs or maps of a CT are segmented; check that the model was trained on such"
         )

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.visits import suspected_visits
-from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -89,7 +89,9 @@ def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notic
     spellings = defaultdict(set)
     for patient in patients:
         spellings[loose(patient)].add(patient)
-    suspects = [case.name for case, patient in zip(cases, patients, strict=True) if len(spellings[loose(patient)]) > 1]
+        spellings[unseparated(patient)].add(patient)
+    alike = {patient for group in spellings.values() if len(group) > 1 for patient in group}
+    suspects = [case.name for case, patient in zip(cases, patients, strict=True) if patient in alike]
     message = "patients differ only in leading zeros, separators or accents, and count as different people"
     remedy = 'If they are one person, give their cases one spelling under "patients" in dataset.json.'
     return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)

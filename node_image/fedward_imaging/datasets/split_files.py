@@ -63,10 +63,10 @@ def with_sides(folder: Folder, description: Description) -> Folder:
 def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:
     """Return the cases in each list of dataset.json, for a layout that finds its cases without these lists.
 
-    A list that fits no case describes other files, and is left out.
+    A list of files that exist but are no cases, such as a converted copy, is left out.
 
     Raises:
-        RefusedError: a list for training or validation fits only in part.
+        RefusedError: a list has other entries, except for test scans without labels.
     """
     lists = {key: entries for key in _LIST_SIDES if isinstance(entries := description.document.get(key), list)}
     if not any(lists.values()):
@@ -78,11 +78,20 @@ def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]
         texts = list(map(_first_text, entries))
         cases = [by_file.get(_file_key(description.folder / text)) or names.resolve(text) for text in texts]
         known = names.names.intersection(cases)
-        if known and not known.issuperset(cases) and _LIST_SIDES[key] != TEST:
+        others = [text for text, case in zip(texts, cases, strict=True) if case not in known]
+        if _LIST_SIDES[key] == TEST or (key == TRAINING and not known):
+            others = [text for text in others if not _exists(text, folder, description)]
+        if others:
             raise invalid(f'lists cases under "{key}" that are not in the folder; correct or remove them')
         if known:
             found[key] = set(known)
     return found
+
+
+def _exists(text: str, folder: Folder, description: Description) -> bool:
+    """Return whether a list's entry is a file, a folder, or the name of a scan without labels."""
+    is_test_case = any(normal_name(case.name) == normal_name(text) for case in folder.test_cases)
+    return is_test_case or os.path.lexists(description.folder / text)
 
 
 def _first_text(entry: Any) -> str:

@@ -27,8 +27,9 @@ from fedward_imaging.dicom.skimming import Start, skim
 from fedward_imaging.dicom.ultrasound import Box, image_box
 
 Kind: TypeAlias = Literal["image", "seg", "rtstruct", "other"]
-Content: TypeAlias = Literal["image", "raw", "map"]
-"""An image as it is usually seen, a radiograph before its processing, or a CT in another unit than Hounsfield's."""
+Content: TypeAlias = Literal["image", "raw", "map", "tomosynthesis"]
+"""An image as it is usually seen, a radiograph before its processing, a CT in another unit than Hounsfield's, or a
+volume from a device whose other images are flat."""
 
 RADIOGRAPHS = frozenset({"CR", "DX", "DR", "MG", "RG", "PX", "IO"})
 
@@ -269,6 +270,8 @@ def _view_position(view: Attributes) -> str:
 def _content(file: Attributes) -> Content:
     if file.text("PresentationIntentType") == "FOR PROCESSING" or "For Processing" in _class_name(_sop_class(file)):
         return "raw"
+    if file.text("Modality").upper() in RADIOGRAPHS and file.integer("NumberOfFrames") > 1:
+        return "tomosynthesis"
     if file.text("Modality") != "CT":
         return "image"
     groups = functional_groups(file)[0]

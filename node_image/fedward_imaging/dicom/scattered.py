@@ -53,7 +53,7 @@ def join_scattered(series: dict[str, list[Header]]) -> dict[str, list[Header]]:
 def _likeness(header: Header) -> Hashable:
     info = header.info
     frame = header.frames[0]
-    patient = (loose(info.patient_id), loose(info.patient_name), info.birth_date, info.study_date)
+    patient = (loose(info.patient_id), loose(info.patient_name), info.birth_date, info.sex, info.age, info.study_date)
     geometry = tuple(round(value, 2) for value in (*frame.orientation, *frame.spacing))
     return patient, info.modality, info.image_type, header.format.rows, header.format.columns, geometry
 

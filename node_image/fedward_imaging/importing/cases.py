@@ -78,6 +78,12 @@ def series_place(series: Series) -> str:
     return f'{series.headers[0].source} ({info.modality} series {info.series_number} "{info.description}")'
 
 
+def report_failure(series: Series, reason: str, report: Report) -> None:
+    """Report a series that fits a channel and gives no case."""
+    report.problems.add(series_place(series), reason)
+    report.failed_series |= {series.key, *series.series_uids}
+
+
 def drawn_series(drawing: Drawing, study: Study) -> tuple[list[Series], bool]:
     """Return the series that a drawing references and True, else those in its frame of reference and False."""
     if drawing.references is None:
@@ -103,7 +109,7 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
         study.series, rules.channels, drawn, drawn_images=images, trust_positions=rules.trust_positions
     )
     for each, reason in choice.failed:
-        report.problems.add(series_place(each), reason)
+        report_failure(each, reason, report)
     for each, reason in choice.unused:
         report.unused.add(series_place(each), reason)
     cases = [Case(scan, may_lack_drawing=study.is_near_damage) for scan in choice.scans]
@@ -196,10 +202,11 @@ def _check_missing(missing: list[str], case: Case, rules: Rules) -> None:
 
 def _check_legible(case: Case, rules: Rules) -> None:
     """Refuse a case with a structure that may be a label whose name was decoded with the wrong character set."""
-    listed = {_skeleton(name) for names in (rules.labels or {}).values() for name in names}
+    skeletons = (_skeleton(name) for names in (rules.labels or {}).values() for name in names)
+    listed = [pattern for pattern in skeletons if "?" in pattern]
     for name in sorted(case.structures):
         skeleton = _skeleton(name)
-        resembles_label = "?" in skeleton and len(skeleton.replace("?", "")) > 2 and skeleton in listed
+        resembles_label = "?" in skeleton and len(skeleton.replace("?", "")) > 2 and matches(listed, skeleton)
         if (is_garbled(name) or resembles_label) and not rules.label_of(name) and not rules.omits(name):
             raise DicomError(
                 f'the name "{name}" seems to be in another character set than its file declares; in the rules, list '
@@ -287,7 +294,8 @@ def _attach(drawing: Drawing, cases: list[Case], study: Study, choice: Choice, r
     keys = {each.key for each in series}
     by_position = rules.drawn_on == "frameOfReference"
     owners = [case for case in cases if any(stack.series.key in keys for stack in case.scan.values())]
-    rivals = len(owners) + sum(each.key in keys for each, _ in choice.failed)
+    also_fitting = [*choice.passed_over, *(each for each, _ in choice.failed)]
+    rivals = len(owners) + sum(each.key in keys for each in also_fitting)
     if owners and rivals > 1 and not is_referenced and not by_position:
         raise DicomError(
             "a drawing references no series of the source, and several share its frame of reference; narrow the "

@@ -36,11 +36,16 @@ _SAME_PLACE_MM = 0.01
 
 @dataclass(slots=True)
 class Choice:
-    """A study's scans, the series that fit a channel but cannot be used, and the others, each with its reason."""
+    """A study's scans, the series that fit a channel but cannot be used, and the others, each with its reason.
+
+    Attributes:
+        passed_over: those of `unused` that fit a channel, which another series has taken.
+    """
 
     scans: list[Scan] = field(default_factory=list)
     failed: list[tuple[Series, str]] = field(default_factory=list)
     unused: list[tuple[Series, str]] = field(default_factory=list)
+    passed_over: list[Series] = field(default_factory=list)
 
 
 def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, SeriesRule]:
@@ -113,6 +118,7 @@ def choose_scans(
             has_contours = scan[name].series.key in drawn and stack.series.key not in drawn
             rival = "one with contours" if has_contours else f"the {channels[name].take} one"
             choice.unused.append((stack.series, f"series whose channel is taken by {rival}"))
+            choice.passed_over.append(stack.series)
     return choice
 
 
@@ -163,9 +169,9 @@ def _fitting_series(
     for name, rule in channels.items():
         accepts = _with_modality(name, rule).accepts
         fitting[name] = [series for series in scans if accepts(series.info)]
-        has_images = any(series.info.content == "image" for series in fitting[name])
+        has_images = any(series.info.content not in _OTHER_CONTENT for series in fitting[name])
         for series in list(fitting[name]):
-            is_other_content = series.info.content != "image" and rule.content is None
+            is_other_content = series.info.content in _OTHER_CONTENT and rule.content is None
             if is_other_content and (is_ct(name) or (has_images and series.key not in drawn)):
                 fitting[name].remove(series)
                 reasons[series.key] = _OTHER_CONTENT[series.info.content]

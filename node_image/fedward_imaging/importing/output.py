@@ -29,7 +29,10 @@ _NOT_READ_AGAIN = (
     "lost their edge or cross, labels on another phase or with a garbled name, SUV, maps and raw images among "
     "others, inverted radiographs, and volumes that fell into slices"
 )
-_MIXED_CONTENT = "raw images or maps share a channel with other images; set content: image, raw or map in its rule"
+_MIXED_CONTENT = (
+    "raw images, maps or tomosynthesis share a channel with other images; set content: image, raw, map or "
+    "tomosynthesis in its rule"
+)
 
 
 def is_of_earlier_reader(record: Record) -> bool:
@@ -86,7 +89,7 @@ class Output:
         )
 
     def note_content(self, name: str, case: Case) -> None:
-        """Record whether a case has raw images or maps, to compare it with those of other imports."""
+        """Record whether a case has other content than plain images, to compare it with those of other imports."""
         contents = [stack.series.info.content for stack in case.scan.values()]
         self._contents.pop(name, None)
         if set(contents) != {"image"}:

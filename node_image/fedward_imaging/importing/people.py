@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fedward_imaging.dicom.headers import SeriesInfo
 from fedward_imaging.dicom.text import repaired
@@ -13,7 +13,7 @@ from fedward_imaging.importing.report import Findings
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import Record
 from fedward_imaging.importing.vocabulary import words_of
-from fedward_protocol.datasets.identifiers import loose
+from fedward_protocol.datasets.identifiers import loose, unseparated
 
 _PLACEHOLDER = re.compile(r"anon\w*|de ?identified|removed|unknown|none|null|n ?a|test|patient( id| name)?|id|0|x+")
 _INVENTED_NAME = re.compile(rf"(^| )({_PLACEHOLDER.pattern}|doe|mustermann|subject|phantom)( |$)")
@@ -75,12 +75,16 @@ class People:
         self._traits: dict[str, set[_Traits]] = defaultdict(set)
         self._first_study: dict[str, str] = {}
         self._namesakes: dict[tuple[frozenset[str], str], dict[str, str]] = defaultdict(dict)
+        self._spellings: dict[str, set[str]] = defaultdict(set)
+        self._imported: set[str] = set()
         for record in records:
+            known = record.name.partition("_")[0]
+            self._imported.add(known)
             patient_id, name = map(repaired, record.origin[:2])
             if rules.patient == "id" and patient_id:
-                known = record.name.partition("_")[0]
                 self._pseudonyms["id", patient_id.casefold()] = known
                 self._by_loose_id[loose(patient_id)].setdefault(known, _Traits(_name_parts(name)))
+                self._spellings[unseparated(patient_id)].add(loose(patient_id))
 
     def pseudonym_of(self, info: SeriesInfo) -> str:
         """Return the pseudonym of a series' patient."""
@@ -89,7 +93,7 @@ class People:
             traits = _traits_of(info)
             spelled_alike = self._by_loose_id[loose(info.patient_id)] if identity[0] == "id" else {}
             same = (known for known, other in spelled_alike.items() if not traits.contradicts(other))
-            self._pseudonyms[identity] = next(same, None) or self._derive(*identity)
+            self._pseudonyms[identity] = next(same, None) or self._own_pseudonym(info)
             spelled_alike.setdefault(self._pseudonyms[identity], traits)
         return self._pseudonyms[identity]
 
@@ -102,7 +106,7 @@ class People:
             if self._rules.patient != "study":
                 notes.add(place, "a patient has neither ID nor name, so each study counts as a patient")
             return
-        if own != self._derive(*identity):
+        if own != self._own_pseudonym(info):
             notes.add(place, "a patient ID is spelled in several ways, which count as one patient")
         is_further_study = self._first_study.setdefault(own, info.study_uid) != info.study_uid
         is_placeholder = is_further_study and _PLACEHOLDER.fullmatch(loose(identity[1]))
@@ -113,6 +117,11 @@ class People:
         for known, other in self._by_loose_id[loose(info.patient_id)].items():
             is_born_alike = bool(traits.birth_date) and traits.birth_date == other.birth_date
             if known != own and (is_born_alike or not traits.contradicts(other)):
+                notes.add(place, _SPLIT)
+        if identity[0] == "id":
+            spellings = self._spellings[unseparated(info.patient_id)]
+            spellings.add(loose(info.patient_id))
+            if len(spellings) > 1:
                 notes.add(place, _SPLIT)
         has_full_name = sum(map(str.isalpha, traits.name)) > 1
         is_telling = has_full_name and (traits.birth_date or identity[0] == "name")
@@ -125,6 +134,13 @@ class People:
             if 1 < len(places) <= _MOST_IDS_OF_A_PERSON:
                 for place in places.values():
                     notes.add(place, _SPLIT)
+
+    def _own_pseudonym(self, info: SeriesInfo) -> str:
+        """Derive a pseudonym. Version 0.2 derived it from a name in undeclared UTF-8 as Latin-1 shows it."""
+        own = self._derive(*patient_of(info, self._rules))
+        misread = replace(info, patient_name=info.patient_name.encode(errors="replace").decode("latin-1"))
+        earlier = self._derive(*patient_of(misread, self._rules))
+        return earlier if earlier in self._imported and own not in self._imported else own
 
 
 def _traits_of(info: SeriesInfo) -> _Traits:

@@ -33,6 +33,7 @@ class Report:
         problems: what should have been imported and was not.
         notes: what was imported and deserves a look.
         unused: what was left out on purpose.
+        failed_series: the keys and UIDs of the series that fit a channel and gave no case.
         unmapped: the number of cases with each structure that is no label.
         changes: the number of cases that were added, updated, unchanged or removed.
         labelled, unlabelled, patients: totals of the data set.
@@ -52,6 +53,7 @@ class Report:
     channels: tuple[str, ...] = ()
     labels: dict[str, int] = field(default_factory=dict)
     state: Path | None = None
+    failed_series: set[str] = field(default_factory=set)
 
     def rows(self) -> Iterator[list[str]]:
         """Yield the kind, message and place of every finding."""

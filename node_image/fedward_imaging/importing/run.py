@@ -11,7 +11,7 @@ from itertools import count
 from pathlib import Path
 
 from fedward_imaging.dicom.files import Source
-from fedward_imaging.importing.cases import Case, Parts, series_place
+from fedward_imaging.importing.cases import Case, Parts, report_failure, series_place
 from fedward_imaging.importing.catalogue import Catalogue
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
@@ -50,14 +50,7 @@ def import_dicom(
             cases = reviewed_cases(catalogue, output.rules, report, progress, output.people)
             for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
                 _store(task, outcome or Outcome(failure=CRASHED), output, report)
-            for record in state.records():
-                if record.name in outdated and record.rules != output.rules_digest:
-                    output.remove(record)
-                    report.changes["removed"] += 1
-                    if is_of_earlier_reader(record):
-                        report.notes.add(
-                            record.name, "a case of Fedward 0.2 was removed: it is left out now, or joined"
-                        )
+            _remove_left_out(outdated, output, report)
             output.finish(report)
             report.channels = tuple(output.rules.channels)
             report.state = state.folder
@@ -166,6 +159,20 @@ def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
     return outdated
 
 
+def _remove_left_out(outdated: set[str], output: Output, report: Report) -> None:
+    """Remove the outdated cases that this import has not replaced. A failure is no reason to lose a case."""
+    for record in output.state.records():
+        if record.name not in outdated or record.rules == output.rules_digest:
+            continue
+        if output.fits(record) and not report.failed_series.isdisjoint(record.inputs):
+            report.notes.add(record.name, "a case stays as it was, because its series cannot be read again")
+            continue
+        output.remove(record)
+        report.changes["removed"] += 1
+        if is_of_earlier_reader(record):
+            report.notes.add(record.name, "a case of Fedward 0.2 was removed: it is left out now, or joined")
+
+
 def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], report: Report) -> Iterator[Task]:
     """Yield the cases that the data set does not yet hold in this form."""
     seen = set()
@@ -206,7 +213,7 @@ def _is_part(record: Record, earlier: Record) -> bool:
 def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None:
     place = series_place(task.case.first.series)
     if outcome.failure:
-        report.problems.add(place, outcome.failure)
+        report_failure(task.case.first.series, outcome.failure, report)
         return
     record = replace(output.record_of(task.case, task.parts), files=outcome.files)
     if outcome.label_failure:

@@ -6,6 +6,9 @@ import re
 import unicodedata
 from functools import lru_cache
 
+_LONG_NUMBER = 6
+"""In digits. Shorter ones are often a centre and a running number, which only their separator tells apart."""
+
 
 def caseless(identifier: str) -> str:
     """Return an identifier without letter case, full-width forms and surplus spaces. Equal results are one patient."""
@@ -22,3 +25,12 @@ def loose(identifier: str) -> str:
     bare = "".join(letter for letter in letters if not unicodedata.combining(letter))
     parts = re.findall(r"\d+|[^\W\d_]+", bare)
     return " ".join(part.lstrip("0") or "0" for part in parts) or caseless(identifier)
+
+
+def unseparated(identifier: str) -> str:
+    """Return a loose identifier also without the separators within a long number: "123-45-678" gives "12345678".
+
+    Equal results deserve a warning.
+    """
+    joined = re.sub(r"(?<=\d)[\W_]+(?=\d)", "", identifier)
+    return loose(joined if re.search(rf"[1-9]\d{{{_LONG_NUMBER - 1}}}", joined) else identifier)

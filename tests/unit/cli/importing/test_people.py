@@ -66,6 +66,19 @@ def test_another_spelling_of_an_id_in_a_later_export_is_the_same_patient(run, so
     assert "4 unlabelled cases of 3 patients" in run(source=tmp_path / "later")
 
 
+@pytest.mark.parametrize(("other", "is_noted"), [("123-45-678", True), ("123-45-679", False)])
+def test_a_long_id_with_and_without_separators_gets_a_note(run, source, other, is_noted):
+    for number, patient_id in enumerate(("12345678", other)):
+        write_study(source, number, PatientID=patient_id, PatientName="", PatientBirthDate="")
+    assert ("seem to be one person's" in run()) == is_noted
+
+
+def test_single_slices_of_different_people_with_one_placeholder_form_no_volume(run, source):
+    own = {"StudyInstanceUID": own_uid(1), "SeriesInstanceUID": own_uid(2), "FrameOfReferenceUID": own_uid(3)}
+    write_study(source, 1, PatientID="ANON", PatientAge=lambda index: f"0{index + 3}0Y", **own)
+    assert "5 unlabelled cases of 5 patients" in run(rules="patient: study")
+
+
 def test_one_person_with_two_ids_gets_a_note_whose_remedy_lasts(run, source, out):
     for number in (1, 2):
         write_study(source, number, {"Liver": LIVER}, **ERIKA)

@@ -5,10 +5,11 @@ import re
 import subprocess
 from pathlib import Path
 
+import nibabel
 import numpy as np
 import pytest
 from hack.dicom_files import item, save, write_rtstruct, write_seg, write_series
-from pydicom import dcmread
+from pydicom import dcmread, uid
 from tests.unit.cli.importing.exports import (
     AFFINE,
     BESIDE,
@@ -216,6 +217,71 @@ def test_raw_and_processed_mammograms_share_no_channel_unnoticed(run, source, tm
     text = run(rules="channels: {MG: {content: image}}", source=tmp_path / "later", code=1)
     assert "1 removed" in text
     assert "share a channel" not in text
+
+
+def test_tomosynthesis_and_flat_mammograms_share_no_channel_unnoticed(run, source, out):
+    write_series(source, voxels(1)[..., 0], modality="MG", StudyInstanceUID="1.2")
+    [volume] = write_series(source, voxels(2)[..., 0], modality="MG", StudyInstanceUID="1.2")
+    volume.SOPClassUID = uid.BreastTomosynthesisImageStorage
+    volume.NumberOfFrames = 5
+    volume.PixelData = voxels(2).T.astype("<i2").tobytes()
+    volume.ImageOrientationPatient = [1, 0, 0, 0, 1, 0]
+    volume.PerFrameFunctionalGroupsSequence = [
+        item(PlanePositionSequence=[item(ImagePositionPatient=[0, 0, depth])]) for depth in range(5)
+    ]
+    save(volume)
+    assert re.search("share a channel.*content: image.*tomosynthesis", run())
+    for content, slices in (("image", 1), ("tomosynthesis", 5)):
+        assert "share a channel" not in run(rules=f"channels: {{MG: {{content: {content}}}}}")
+        assert [nibabel.load(path).shape[2] for path in out.glob("imagesTs/*")] == [slices]
+
+
+@pytest.mark.parametrize("trust", ["", "trustPositions: true"])
+def test_take_does_not_guess_the_series_of_a_drawing_with_stale_uids(run, source, out, tmp_path, trust):
+    first = write_mr(source, 1, "t2", SeriesNumber=3)
+    write_mr(source, 2, "t2", SeriesNumber=4, **same_study(first))
+    stale = write_mr(tmp_path, 1, "t2", **same_study(first) | ({"FrameOfReferenceUID": "1.2.3"} if trust else {}))
+    write_rtstruct(source / "drawing", stale, {"Liver": LIVER})
+    rules = "channels: {T2: {%s}}\nlabels: {liver: [Liver]}\n" + trust
+    assert "narrow the channel's rule" in run(rules=rules % "take: last", code=1)
+    assert not list(out.glob("labelsTr/*"))
+    run(rules=rules % "seriesNumber: 3")
+    assert_labels(out, {1: {"liver": LIVER}})
+
+
+def test_a_garbled_name_that_a_pattern_would_fit_does_not_become_background(run, source, out):
+    write_study(source, 1, {"Liver": LIVER, "?dem links": BESIDE})
+    rules = "labels: {liver: [Liver], oedema: ['%s']}\noptional: [oedema]"
+    assert "with * for what is unreadable" in run(rules=rules % "Ödem*", code=1)
+    run(rules=rules % "*dem*")
+    assert_labels(out, {1: {"liver": LIVER, "oedema": BESIDE}})
+
+
+def test_a_channel_that_a_study_lacks_can_be_widened_or_exported(run, source, out, tmp_path):
+    shared = same_study(write_mr(source, 1, "t2", {"Liver": LIVER}))
+    write_mr(source, 2, "adc map", **shared)
+    assert "export it as part of that study, or widen its rule" in run(rules=TWO_CHANNELS % ("", ""), code=1)
+    run(rules=TWO_CHANNELS % ("", "*"), out=tmp_path / "widened")
+    assert np.array_equal(scans(tmp_path / "widened")[1].image, [voxels(1), voxels(2)])
+    write_mr(source, 3, "adc", **shared)
+    run(rules=TWO_CHANNELS % ("", ""))
+    assert np.array_equal(scans(out)[1].image, [voxels(1), voxels(3)])
+
+
+def test_a_series_that_fits_two_channels_can_be_excluded_from_one(run, source):
+    write_mr(source, 2, "t2 adc", SeriesNumber=2, **same_study(write_mr(source, 1, "t2")))
+    rules = "channels: {ADC: {description: '*adc'}, T2: {description: 't2*', %s}}"
+    assert "such as with exclude" in run(rules=rules % "take: last", code=1)
+    assert "1 unlabelled" in run(rules=rules % "exclude: '*adc'")
+
+
+def test_a_drawing_without_its_images_imports_once_they_are_exported(run, source, out, tmp_path):
+    write_study(source, 1, {"Liver": LIVER})
+    write_rtstruct(source / "drawing", write_study(tmp_path / "pacs", 2), {"Liver": LIVER})
+    assert "export them with it" in run(code=1)
+    (tmp_path / "pacs/2").rename(source / "2")
+    run()
+    assert_labels(out, {1: {"liver": LIVER}, 2: {"liver": LIVER}})
 
 
 def test_compressed_files_import_after_the_command_in_the_message(run, source, out):

@@ -4,8 +4,10 @@ import subprocess
 
 import numpy as np
 from hack.dicom_files import decimals, save, write_rtstruct
+from pydicom import uid
+from pydicom.encaps import encapsulate
 from tests import releases
-from tests.unit.cli.importing.exports import LIVER, assert_labels, scans, write_study
+from tests.unit.cli.importing.exports import LIVER, assert_labels, contents, scans, write_study
 
 from fedward_imaging.datasets.dataset import find_cases
 
@@ -19,14 +21,18 @@ def trace_through_centres(path, series):
     save(drawing)
 
 
+def import_with_0_2(source, out, state):
+    command = [*releases.FEDWARD, "data", "import", source, out, "--state", state, "--workers=1"]
+    subprocess.run(command, env=releases.environment("e22cf7d8"), check=True, capture_output=True)
+
+
 def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(run, source, out, tmp_path):
     write_study(source, 1, {"Liver": LIVER})
     trace_through_centres(source / "2/drawing", write_study(source, 2))
     write_study(source, 3, StudyInstanceUID=lambda index: f"1.2.{index}")
     write_study(source, 4, SeriesInstanceUID=lambda index: f"1.3.{index}")
     state = ("--state", tmp_path / "old-state")
-    command = [*releases.FEDWARD, "data", "import", source, out, *state, "--workers=1"]
-    subprocess.run(command, env=releases.environment("e22cf7d8"), check=True, capture_output=True)
+    import_with_0_2(source, out, tmp_path / "old-state")
     assert np.count_nonzero(scans(out)[2].labels) < LIVER.sum()
     names = {case.name for case in find_cases(out).cases}
 
@@ -42,3 +48,24 @@ def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(ru
     assert_labels(out, {number: {"liver": LIVER} for number in (1, 2, 5)})
     assert names < {case.name for case in find_cases(out).cases}
     assert "4 unchanged" in run(*state)
+
+
+def test_a_case_of_0_2_keeps_its_pseudonym_and_outlives_a_series_that_fails(run, source, out, tmp_path):
+    in_utf8 = {"SpecificCharacterSet": "ISO_IR 100", "PatientName": "Zäh^Jörg".encode().decode("latin-1")}
+    write_study(source, 1, {"Liver": LIVER}, PatientID="", **in_utf8)
+    undecodable = write_study(source, 2, {"Liver": LIVER})[0]
+    undecodable.compress(uid.RLELossless, generate_instance_uid=False)
+    save(undecodable)
+    extended = write_study(source, 3, {"Liver": LIVER})[-1]
+    import_with_0_2(source, out, tmp_path / "old-state")
+    before = contents(out)
+
+    undecodable.PixelData = encapsulate([bytes(80)])
+    save(undecodable)
+    extended.update({"SOPInstanceUID": "1.2.3", "InstanceNumber": 9, "ImagePositionPatient": [7, -3, 64]})
+    save(extended, source / "3/after a gap")
+    text = run("--state", tmp_path / "old-state", code=1)
+    assert contents(out) == before
+    assert "note (2): a case is still as Fedward 0.2 read it" in text
+    run("--state", tmp_path / "old-state", code=1)
+    assert contents(out) == before

@@ -268,8 +268,26 @@ def test_the_lists_of_dataset_json_fix_the_split_in_every_layout(layout, image, 
     split = split_of(tmp_path)
     assert (split.training, split.validation) == (list(NAMES[:3]), list(NAMES[3:5]))
     assert "FieldsNotApplied" not in warnings_of(tmp_path)
-    declare(tmp_path, val=["case3", "absent"])
-    with pytest.raises(RefusedError, match="not in the folder"):
+
+
+@pytest.mark.parametrize("key", ["training", "val", "test"])
+@pytest.mark.parametrize("names", [["case3", "absent"], ["absent"]])
+def test_a_list_with_cases_that_are_absent_is_refused(key, names, tmp_path):
+    declare(masks(tmp_path), **{key: names})
+    with pytest.raises(RefusedError, match=f'"{key}" that are not in the folder; correct or remove'):
         find_cases(tmp_path)
-    declare(tmp_path, val=["absent"])
-    assert warnings_of(tmp_path)["FieldsNotApplied"] == 1
+    declare(tmp_path, **{key: ["case3"]})
+    assert len(find_cases(tmp_path).cases) == len(NAMES)
+
+
+def test_a_test_list_may_name_scans_without_labels(tmp_path):
+    save(tmp_path / "later/scan.nii.gz", noise("later"))
+    declare(masks(tmp_path), test=["case5", "later/scan.nii.gz"])
+    split = split_of(tmp_path)
+    assert sorted(split.training + split.validation) == list(NAMES[:5])
+
+
+@pytest.mark.parametrize(("other", "warnings"), [("123-45-678", {"SamePatientSuspected": 2}), ("123-45-679", {})])
+def test_a_long_number_with_and_without_separators_gets_a_warning(other, warnings, tmp_path):
+    patients = dict(zip(NAMES, ["12345678", other, "P1-11", "P11-1", "P111", "P2"], strict=True))
+    assert warnings_of(nnunet(tmp_path, patients=patients)) == warnings
