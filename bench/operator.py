@@ -52,7 +52,11 @@ def rows() -> Iterator[Row]:
         ):
             seconds = start_seconds(hub, hospital, folder / "start")
             yield Row("apply to trainer pod, 20 sites, 95th percentile", seconds, "s", 1)
-            yield from shared_sites(hub, hospital, folder / "shared")
+            federation = make_federation(hub, hospital, folder / "shared", 1)
+            try:
+                yield from shared_sites(federation)
+            finally:
+                federation.stop()
 
 
 def burst(plane: ControlPlane, folder: Path) -> Iterator[Row]:
@@ -104,15 +108,15 @@ def start_seconds(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> fl
     return sorted(seconds)[int(len(seconds) * 0.95)]
 
 
-def shared_sites(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> Iterator[Row]:
+def shared_sites(federation: Federation) -> Iterator[Row]:
     """Let 10 sites with one slot each approve 20 jobs in random order. A job ends once all its trainers run."""
-    federation, chance = make_federation(hub, hospital, folder, 1), random.Random(0)
+    hospital, chance = federation.hospital, random.Random(0)
     policy = {"datasets": POLICY["datasets"], "approval": "manual"}
     sites = [federation.invite(f"site-{number}", policy) for number in range(10)]
     operator = federation.start_hub()
-    for site in sites:
+    for count, site in enumerate(sites, 1):  # one by one, or operators lose their Leases on a small machine
         federation.start_site(site)
-    wait_for_sites(operator, len(sites))
+        wait_for_sites(operator, count)
     jobs = {f"job-{number}": chance.sample(sites, chance.randint(2, 5)) for number in range(20)}
     for name, chosen in jobs.items():
         federation.submit(name, chosen, resources={"memory": "1Gi"})
@@ -137,7 +141,6 @@ def shared_sites(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> Ite
                 freed |= dict.fromkeys(wanted.intersection(chosen), time.perf_counter())
                 break
         time.sleep(0.1)
-    federation.stop()
     yield Row("of 20 jobs at 10 sites with one slot, completed", len(jobs) - len(left), "jobs", len(jobs), True)
     yield Row("free slot to next trainer pod, 95th percentile", sorted(seconds)[int(len(seconds) * 0.95)], "s", 5)
 
@@ -179,7 +182,7 @@ def heartbeats(federation: Federation, sites: list[str]) -> Iterator[None]:
 
 def wait_for_sites(operator: Operator, count: int) -> None:
     connected = "fedward_operator_site_connected"
-    wait_until("every site is connected", lambda: operator.metric(connected), 120, lambda found: found == count)
+    wait_until("every site is connected", lambda: operator.metric(connected), is_it=lambda found: found == count)
 
 
 def cpu_seconds(process: Path) -> float:
