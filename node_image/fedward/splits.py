@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Iterable, Mapping
+import re
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Generic, TypeVar
@@ -20,6 +21,8 @@ T = TypeVar("T")
 
 _MOST_NAMED_CASES = 100_000
 """Of more cases, the cohort holds only the patients."""
+_END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
+_SHORT_NUMBER = re.compile(r"\d{1,4}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,8 +137,22 @@ def _files_of(case: object, data: Path) -> list[Path]:
 def _candidate(files: list[Path], patient: str, part: Part, data: Path) -> Candidate:
     if not files:
         return Candidate(patient, patient, part)
-    name = files[0].relative_to(data).as_posix()
+    relative = files[0].relative_to(data)
+    name = relative.as_posix()
     # Only the program can read its files, so size and time stand for their content.
     versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
     label = f"{name} {versions[1:]}" if versions[1:] else ""
-    return Candidate(name, patient, part, image=f"{name} {versions[:1]}", label=label, aliases=(files[0].name,))
+    return Candidate(
+        name, patient, part, image=f"{name} {versions[:1]}", label=label, aliases=tuple(_names_in(relative))
+    )
+
+
+def _names_in(path: Path) -> Iterator[str]:
+    """Yield what a hospital may call a case: it does not know how a program names its patients.
+
+    For P17/P17_visit2_0000.nii.gz these include P17 and P17_visit2. A short number is left out, because it more often
+    stands for a slice or a class than for a patient.
+    """
+    for part in path.parts:
+        names = (part[: end.start()] for end in _END_OF_NAME.finditer(part))
+        yield from (name for name in names if name and not _SHORT_NUMBER.fullmatch(name))

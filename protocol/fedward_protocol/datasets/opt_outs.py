@@ -14,6 +14,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 FILE = "opt-out.txt"
 _FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*", re.IGNORECASE)
 """A near miss counts too, such as the opt-out.txt.txt of an editor that hides endings: it must not go unnoticed."""
+_OFFICE_FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*\.(xlsx?|ods|docx?|odt|rtf)", re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,13 +51,16 @@ def read_opt_outs(root: Path) -> OptOuts:
         RefusedError: DATASET_UNREADABLE; the file cannot be read, so it is not known whom to leave out.
     """
     try:
-        paths = sorted(path for path in root.iterdir() if _FILE_NAMES.fullmatch(path.name)) if root.is_dir() else []
-        texts = [_decode(path.read_bytes()) for path in paths]
+        paths = sorted(path for path in root.iterdir() if path.name.lower().startswith("opt")) if root.is_dir() else []
+        texts = [_decode(path.read_bytes()) for path in paths if _FILE_NAMES.fullmatch(path.name)]
     except OSError as error:
         detail = f"{FILE} or its folder cannot be read ({error.strerror}); give it the permissions of the scans"
         raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
     except UnicodeError as error:
         raise RefusedError(Reason.DATASET_UNREADABLE, f"{FILE} is no text file; save it as UTF-8") from error
+    if not texts and any(_OFFICE_FILE_NAMES.fullmatch(path.name) for path in paths):
+        detail = f"the opt-outs are in a spreadsheet or document, which is not read; save them as plain text in {FILE}"
+        raise RefusedError(Reason.DATASET_UNREADABLE, detail)
     lines = tuple(names for text in texts for line in text.splitlines() if (names := _names_in(line)))
     return OptOuts(lines, frozenset(caseless(name) for line in lines for name in line))
 

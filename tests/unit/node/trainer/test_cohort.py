@@ -7,8 +7,10 @@ from dataclasses import replace
 
 import pytest
 from tests.unit.imaging.datasets.sites import boxes, declare, nnunet, save
-from tests.unit.node.factories import FEDERATION, SITE, refusal_of
+from tests.unit.node.factories import FEDERATION, SITE, make_plan, refusal_of
 
+from fedward.job_file import Job
+from fedward.splits import divide
 from fedward_imaging.datasets.dataset import load
 from fedward_imaging.survey import survey
 from fedward_node.trainer.cohort import CohortKeeper
@@ -125,6 +127,32 @@ def test_one_listed_case_takes_its_patient_out_and_an_unreadable_list_everybody(
     (data / "opt-out.txt").write_bytes(b"PK\x03\x04\x00")
     with pytest.raises(RefusedError, match="save it as UTF-8"):
         split_of(data)
+
+
+def test_opt_outs_in_a_spreadsheet_do_not_go_unnoticed(data):
+    (data / "Opt-Out.xlsx").write_bytes(b"PK\x03\x04\x00")
+    with pytest.raises(RefusedError, match="save them as plain text"):
+        split_of(data)
+    (data / "opt-out.txt").write_text(NAMES[0])
+    assert sorted(itertools.chain(*split_of(data).values())) == NAMES[1:15]
+
+
+@pytest.mark.parametrize(
+    ("layout", "line", "left_out"),
+    [
+        ("images/P{}_visit2_0000.nii.gz", "P1_visit2", {1}),
+        ("images/P{}.nii.gz", "p1", {1}),
+        ("P{}/scan.png", "P1", {1}),
+        ("images/4711000{}.dcm", "47110001", {1}),
+        ("1/P{}.png", "1", set()),
+    ],
+)
+def test_an_opt_out_counts_whatever_a_program_calls_its_patients(tmp_path, layout, line, left_out):
+    (tmp_path / "opt-out.txt").write_text(line)
+    cases = [{"image": tmp_path / layout.format(number), "number": number} for number in range(12)]
+    job = Job(make_plan().model_dump(mode="json", by_alias=True), SITE, (tmp_path,), tmp_path)
+    split = divide(cases, [f"subject {number}" for number in range(12)], job)
+    assert {case["number"] for case in split.training + split.validation + split.test} == set(range(12)) - left_out
 
 
 async def test_changed_files_are_reported_and_no_trained_scan_is_scored(site, data, start):
