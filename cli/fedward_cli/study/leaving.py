@@ -41,13 +41,17 @@ def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowa
     )
 
 
-def what_leaves(plan: Plan, allowance: Allowance) -> Iterator[Leaving]:
-    """Yield everything that leaves through the gateway, the most revealing first."""
+def what_leaves(plan: Plan, allowance: Allowance, *, is_foreign: bool = False) -> Iterator[Leaving]:
+    """Yield everything that leaves through the gateway, the most revealing first.
+
+    With `is_foreign`, the researcher's code runs, so what the gateway cannot check is marked as that code's claim.
+    """
     rounds = plan.rounds.count
-    groups = f"only for groups of {allowance.min_cases} or more patients" if allowance.min_cases > 1 else "none"
+    counted = "cases or patients, as the foreign code counts them" if is_foreign else "patients"
+    groups = f"only for groups of {allowance.min_cases} or more {counted}" if allowance.min_cases > 1 else "none"
     if allowance.has_updates and rounds:
         each_round = f"each round, {_times(rounds)}"
-        protection = _protection_of_updates(plan, allowance)
+        protection = _protection_of_updates(plan, allowance, is_foreign)
         yield Leaving("What the model has learnt here (the update)", each_round, protection, ("digest",), rounds)
         facts = ("samples", "steps", "loss")
         yield Leaving("Number of training cases and steps, mean training error", each_round, groups, facts, rounds)
@@ -86,10 +90,11 @@ def _scores(allowance: Allowance, split: str, times: int, groups: str) -> Iterat
         yield Leaving(what, _times(times), groups, tuple(parts), times)
 
 
-def _protection_of_updates(plan: Plan, allowance: Allowance) -> str:
+def _protection_of_updates(plan: Plan, allowance: Allowance, is_foreign: bool) -> str:
     parts = [_describe(rule) for rule in allowance.filters]
     if plan.training.differential_privacy:
-        parts.insert(0, "trained with noise that protects each patient")
+        claim = "the foreign code claims to add noise for each patient"
+        parts.insert(0, claim if is_foreign else "trained with noise that protects each patient")
     parts.append("the hub sees only the sum of all sites" if allowance.is_masked else "the hub sees yours alone")
     if plan.model.local:
         parts.append("some layers stay here")

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.report.rendering import render
-from fedward_cli.study.review import NEVER_LEAVES, Review, Row
+from fedward_cli.study.review import Review, Row
 
 _WIDTH = 100
 _LABEL_WIDTH = 16
@@ -36,10 +36,10 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
     lines = [plain(f"{review.job} at {review.site}: {review.state}")]
     lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
     facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]
-    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital"]
+    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital, and how often by the plan"]
     for each in review.leaving[:1] if is_short else review.leaving:
         lines += _bullets([f"{each.what}; {each.how_often}. Protection: {each.protection}."])
-    lines += _bullets(["Scores, counts and progress; fedward review lists them." if is_short else NEVER_LEAVES])
+    lines += _bullets(["Scores, counts and progress; fedward review lists them." if is_short else review.stays])
     if review.warnings:
         lines += ["", "Warnings, the gravest first", *_bullets(review.warnings)]
     if review.appendix and not is_short:
@@ -52,7 +52,7 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
 def as_html(reviews: Sequence[Review]) -> str:
     """Return a page without scripts or links. Printed, each review fills one sheet, and the code follows."""
     today = datetime.now(UTC).date()
-    return render("review.html", reviews=reviews, never_leaves=NEVER_LEAVES, today=today, plain=plain, visible=visible)
+    return render("review.html", reviews=reviews, today=today, plain=plain, visible=visible)
 
 
 def write_code(review: Review, folder: Path) -> None:

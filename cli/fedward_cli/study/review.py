@@ -16,7 +16,7 @@ from fedward_protocol.plan import GaussianNoise, Plan, Study
 
 Row = tuple[str, str]
 
-NEVER_LEAVES = "Scans, labels, names of patients and files, and log lines do not leave. Every site receives the model."
+_NEVER_LEAVES = "Scans, labels, names of patients and files, and log lines do not leave"
 _MOST_LISTED = 6
 
 
@@ -27,6 +27,7 @@ class Review:
     Attributes:
         statement: the researcher's own words.
         facts: what follows from the plan and the hospital's policy.
+        stays: what does not leave.
         warnings: the gravest first.
         appendix: the whole of the lists that `facts` cuts short.
         code: the researcher's files by path.
@@ -39,6 +40,7 @@ class Review:
     statement: Sequence[Row]
     facts: Sequence[Row]
     leaving: Sequence[Leaving]
+    stays: str
     warnings: Sequence[str]
     appendix: Sequence[Row]
     code: Mapping[str, str]
@@ -53,7 +55,7 @@ def review(subject: Subject) -> Review:
     facts = {
         "Asked by": f'the group "{plan.job.namespace}" of the federation {plan.federation}',
         "Data": _data(subject),
-        "Patients": _patients(plan, allowance),
+        "Patients": _patients(subject, allowance),
         "Program": _program(subject),
         "Privacy loss": _privacy_loss(subject, allowance),
         "Resources": _resources(subject),
@@ -70,7 +72,8 @@ def review(subject: Subject) -> Review:
         digest=subject.digest,
         statement=[(name, text or "not stated") for name, text in statement.items()],
         facts=list(facts.items()),
-        leaving=list(what_leaves(plan, allowance)),
+        leaving=list(what_leaves(plan, allowance, is_foreign=_is_foreign(subject))),
+        stays=_stays(subject),
         warnings=list(_warnings(subject, allowance)),
         appendix=[(name, "; ".join(whole)) for name, whole in lists.items() if len(whole) > _MOST_LISTED],
         code=_code(plan),
@@ -85,6 +88,11 @@ def _code(plan: Plan) -> dict[str, str]:
 
 def _is_foreign(subject: Subject) -> bool:
     return not subject.plan.model.is_built_in or subject.image is not None
+
+
+def _stays(subject: Subject) -> str:
+    unless = ", unless the foreign code hides them in the above" if _is_foreign(subject) else ""
+    return f"{_NEVER_LEAVES}{unless}. Every site receives the model."
 
 
 def _data(subject: Subject) -> str:
@@ -102,10 +110,13 @@ def _data(subject: Subject) -> str:
     return text
 
 
-def _patients(plan: Plan, allowance: Allowance) -> str:
+def _patients(subject: Subject, allowance: Allowance) -> str:
+    plan = subject.plan
     if plan.model.bundle:
-        return "all in the folder; the bundle itself divides them"
+        return f"all in the folder, even those in {OPT_OUT_FILE}; the bundle itself divides them"
     chosen = f"all who are in the data set when the job first starts, except those in {OPT_OUT_FILE}"
+    if _is_foreign(subject):
+        chosen = f"the foreign code can use all in the folder. If it lets Fedward choose: {chosen}"
     if not allowance.has_updates:
         return f"{chosen}. They only test the finished model"
     validation, test = plan.data.validation_fraction, plan.data.test_fraction or 0
@@ -149,10 +160,14 @@ def _privacy_loss(subject: Subject, allowance: Allowance) -> str:
     if private := plan.training.differential_privacy:
         by_noise = f"an ε that follows from noise {private.noise_multiplier} and your number of patients"
         parts.append(f"for each patient {f'ε = {private.target_epsilon:g}' if private.target_epsilon else by_noise}")
+        if _is_foreign(subject):
+            parts[-1] += ", as the foreign code claims; your gateway cannot check that"
     if privacy and privacy.patient_budget:
         parts.append(_budget(privacy.patient_budget.epsilon, spent.patients if spent else None))
     if epsilon is None and not private:
         parts.insert(0, "not bounded: no noise with a useful guarantee (ε) is added")
+    else:
+        parts.append("ε covers the updates, not the scores and counts")
     return "; ".join(parts)
 
 
@@ -198,7 +213,8 @@ def _warnings(subject: Subject, allowance: Allowance) -> Iterator[str]:
         yield "The image is named without a digest, so its content can change after your approval."
     if allowance.min_cases <= 1:
         yield "No smallest group is set (privacy.minCases), so a single patient's score can leave."
-    if trains and not plan.training.differential_privacy and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
+    protects_patients = plan.training.differential_privacy is not None and not _is_foreign(subject)
+    if trains and not protects_patients and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
         seen = "The sum of the updates" if allowance.is_masked else "An update"
         yield f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images."
     if trains and (problem := _budget_problem(subject, epsilon)):

@@ -15,7 +15,7 @@ from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_node.gateway.audit import AuditLog
 from fedward_operator.api.job import Resources
-from fedward_protocol.plan import Evaluation, Model, Rounds, Script, Study
+from fedward_protocol.plan import Evaluation, Model, Rounds, Script, Study, Training
 
 MARKUP = '<script>alert(1)</script><img src=x onerror="alert(2)">\x1b[2J\u202e'
 NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
@@ -81,6 +81,21 @@ def test_foreign_code_is_the_gravest_warning_and_is_written_out(tmp_path):
     assert (tmp_path / "code/nets/unet.py").read_text() == "pass\n"
     with pytest.raises(InputError, match="leads out"):
         write_code(replace(found, code={"../escaped": ""}), tmp_path / "other")
+
+
+@pytest.mark.parametrize("image", [None, "example.org/trainer:1"])
+def test_the_page_promises_nothing_that_depends_on_foreign_code(image):
+    training = Training.model_validate({"differentialPrivacy": {"targetEpsilon": 1}})
+    rules = policy(privacy={"minCases": 5})
+    own = review(subject(plan_for(training=training), rules))
+    model = {} if image else {"model": script()}
+    foreign = review(subject(plan_for(training=training, **model), rules, image=image))
+    promises = ("noise that protects each patient", "5 or more patients", "do not leave.", "Patients all who")
+    doubts = ("can reveal that a patient took part", "your gateway cannot check that")
+    for found, present, absent in ((own, promises, doubts), (foreign, doubts, promises)):
+        shown = " ".join(as_text(found).split())
+        assert [text for text in (*present, *absent) if text in shown] == list(present)
+        assert found.stays in as_html([found])
 
 
 def test_a_job_is_compared_with_the_closest_approved_one():
