@@ -8,22 +8,14 @@ from pathlib import Path
 from fedward_imaging.datasets.brats import BRATS_CHANNELS, RELEASES, find_brats
 from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Labels, Notice, Volume, notice_about
 from fedward_imaging.datasets.colours import with_colours
-from fedward_imaging.datasets.description import (
-    DESCRIPTION,
-    NEEDED,
-    TEST_KEYS,
-    VALIDATION_KEYS,
-    Description,
-    find_description,
-    invalid,
-)
+from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Description, find_description, invalid
 from fedward_imaging.datasets.files import count_kinds, versions, walk
 from fedward_imaging.datasets.listed import find_listed
 from fedward_imaging.datasets.masks import check_masks, find_masks, has_layers
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.patients import with_patients
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
-from fedward_imaging.datasets.split_files import listed_sides, with_sides
+from fedward_imaging.datasets.split_files import with_sides, with_test_scans
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -79,6 +71,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     )
     folder = check_masks(folder)
     folder = with_colours(folder)
+    folder = with_test_scans(folder, description)
     folder = with_patients(folder, description)
     return with_sides(folder, description)
 
@@ -135,9 +128,7 @@ def _stored_twice(folder: Folder, files: list[Path]) -> tuple[Notice, ...]:
 def _not_applied(folder: Folder, description: Description) -> tuple[Notice, ...]:
     if folder.format in LISTED_FORMATS:
         return ()
-    followed = listed_sides(folder, description)
-    fields = ("training", *VALIDATION_KEYS, *TEST_KEYS, "dataset", "numTraining", "numValidation", "file_ending")
-    keys = [key for key in fields if description.document.get(key) and key not in followed]
+    keys = [key for key in ("numTraining", "numValidation", "file_ending") if description.document.get(key)]
     if description.labels and description.labels != folder.labels:
         keys.append("labels")
     if not keys:

@@ -13,7 +13,8 @@ from typing import Any
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALIDATION, Case, Folder, Notice
 from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
-from fedward_imaging.datasets.names import CaseNames, normal_name, stem_of
+from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -63,35 +64,63 @@ def with_sides(folder: Folder, description: Description) -> Folder:
 def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:
     """Return the cases in each list of dataset.json, for a layout that finds its cases without these lists.
 
-    A list of files that exist but are no cases, such as a converted copy, is left out.
-
     Raises:
         RefusedError: a list has other entries, except for test scans without labels.
     """
-    lists = {key: entries for key in _LIST_SIDES if isinstance(entries := description.document.get(key), list)}
-    if not any(lists.values()):
+    return {key: known for key, (known, _) in _read_lists(folder, description).items() if known}
+
+
+def with_test_scans(folder: Folder, description: Description) -> Folder:
+    """Add the test scans without labels that dataset.json lists, so that their patients are not trained on."""
+    if folder.format in LISTED_FORMATS:
+        return folder
+    names = [name for _, scans in _read_lists(folder, description).values() for name in scans]
+    return replace(folder, test_cases=tuple(Case(name, {}, None) for name in names))
+
+
+def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set[str], list[str]]]:
+    """Return the cases of each list, and the names of its test scans that are no cases."""
+    lists = {key: description.document[key] for key in _LIST_SIDES if description.document.get(key)}
+    if TRAINING not in lists and isinstance(named := description.document.get("dataset"), dict):
+        # nnU-Net's training list. The key also serves for free descriptions.
+        lists = {TRAINING: [entry for entry in named.values() if isinstance(entry, dict) and "images" in entry]} | lists
+    if not lists:
         return {}
     names = CaseNames(case.name for case in folder.cases)
     by_file = {_file_key(path): normal_name(case.name) for case in folder.cases for path in case.files}
     found = {}
     for key, entries in lists.items():
-        texts = list(map(_first_text, entries))
-        cases = [by_file.get(_file_key(description.folder / text)) or names.resolve(text) for text in texts]
-        known = names.names.intersection(cases)
-        others = [text for text, case in zip(texts, cases, strict=True) if case not in known]
-        if _LIST_SIDES[key] == TEST or (key == TRAINING and not known):
-            others = [text for text in others if not _exists(text, folder, description)]
-        if others:
-            raise invalid(f'lists cases under "{key}" that are not in the folder; correct or remove them')
-        if known:
-            found[key] = set(known)
+        if not isinstance(entries, list):
+            raise invalid(f'must give "{key}" as a list of cases; correct or remove it')
+        known = set()
+        scans = []
+        for text in map(_first_text, entries):
+            path = description.folder / text
+            case = by_file.get(_file_key(path)) or names.resolve(text)
+            scan = _scan_name(path, folder.channels)
+            if case in names.names:
+                known.add(case)
+            elif not os.path.lexists(path):
+                raise invalid(f'lists cases under "{key}" that are not in the folder; correct or remove them')
+            # A scan with the name of a case may be its converted copy, and that case would be trained on.
+            elif _LIST_SIDES[key] == TEST and ending_of(text) and names.resolve(scan) not in names.names:
+                scans.append(scan)
+            else:
+                raise invalid(
+                    f'lists files under "{key}" that are no cases of a folder that is read as {folder.format}; '
+                    "list cases by their names, or remove that field"
+                )
+        found[key] = (known, scans)
     return found
 
 
-def _exists(text: str, folder: Folder, description: Description) -> bool:
-    """Return whether a list's entry is a file, a folder, or the name of a scan without labels."""
-    is_test_case = any(normal_name(case.name) == normal_name(text) for case in folder.test_cases)
-    return is_test_case or os.path.lexists(description.folder / text)
+def _scan_name(path: Path, channels: Sequence[str]) -> str:
+    """Return CASE for CASE/ct.nii.gz, CASE-t1c.nii.gz and CASE_0000.nii.gz."""
+    stem = stem_of(path.name)
+    if plain_channel(stem) in channels:
+        return path.parent.name
+    match = re.fullmatch(r"(.+)[-_]([^-_]+)", stem)
+    return match[1] if match and (match[2] == "0000" or plain_channel(match[2]) in channels) else stem
 
 
 def _first_text(entry: Any) -> str:

@@ -280,6 +280,36 @@ def test_a_list_with_cases_that_are_absent_is_refused(key, names, tmp_path):
     assert len(find_cases(tmp_path).cases) == len(NAMES)
 
 
+@pytest.mark.parametrize("layout", [masks, brats])
+@pytest.mark.parametrize(
+    ("fields", "detail"),
+    [
+        ({"training": ["old/copy/case3.nii.gz"]}, "no cases of a folder"),
+        ({"dataset": {"case3": {"images": ["old/copy/case3.nii.gz"]}}}, "no cases of a folder"),
+        ({"test": ["old/copy/case3.nii.gz"]}, "no cases of a folder"),
+        ({"test": ["old/copy"]}, "no cases of a folder"),
+        ({"training": 4}, "as a list"),
+        ({"val": "case3"}, "as a list"),
+        ({"test": {"image": "case3"}}, "as a list"),
+    ],
+)
+def test_a_split_that_names_no_cases_is_refused_until_it_does(layout, fields, detail, tmp_path):
+    save(tmp_path / "old/copy/case3.nii.gz", noise("case3"))
+    declare(layout(tmp_path), **fields)
+    with pytest.raises(RefusedError, match=detail):
+        find_cases(tmp_path)
+    declare(tmp_path, **dict.fromkeys(fields) | {"val": ["case3"]})
+    assert [case.name for case in find_cases(tmp_path).cases if case.side == "validation"] == ["case3"]
+
+
+def test_the_patient_of_a_test_scan_without_labels_is_not_trained_on(tmp_path):
+    save(tmp_path / "later/scans/case5_again.nii.gz", noise("later"))
+    declare(masks(tmp_path), test=["later/scans/case5_again.nii.gz"], patientPattern=r"(case\d)")
+    split = split_of(tmp_path)
+    assert sorted(split.training + split.validation) == list(NAMES[:5])
+    assert "FieldsNotApplied" not in warnings_of(tmp_path)
+
+
 def test_a_test_list_may_name_scans_without_labels(tmp_path):
     save(tmp_path / "later/scan.nii.gz", noise("later"))
     declare(masks(tmp_path), test=["case5", "later/scan.nii.gz"])
