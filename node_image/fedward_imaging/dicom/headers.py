@@ -27,9 +27,9 @@ from fedward_imaging.dicom.skimming import Start, skim
 from fedward_imaging.dicom.ultrasound import Box, image_box
 
 Kind: TypeAlias = Literal["image", "seg", "rtstruct", "other"]
-Content: TypeAlias = Literal["image", "raw", "map", "tomosynthesis"]
-"""An image as it is usually seen, a radiograph before its processing, a CT in another unit than Hounsfield's, or a
-volume from a device whose other images are flat."""
+Content: TypeAlias = Literal["image", "raw", "map", "tomosynthesis", "volume"]
+"""An image as it is usually seen, a radiograph before its processing, a CT in another unit than Hounsfield's, a
+radiograph with several slices, or 3D ultrasound."""
 
 RADIOGRAPHS = frozenset({"CR", "DX", "DR", "MG", "RG", "PX", "IO"})
 
@@ -272,6 +272,9 @@ def _content(file: Attributes) -> Content:
         return "raw"
     if file.text("Modality").upper() in RADIOGRAPHS and file.integer("NumberOfFrames") > 1:
         return "tomosynthesis"
+    if file.text("Modality").upper() == "US":
+        has_position = any(read_frame(groups, 0).has_position for groups in functional_groups(file))
+        return "volume" if has_position else "image"
     if file.text("Modality") != "CT":
         return "image"
     groups = functional_groups(file)[0]

@@ -30,8 +30,8 @@ _NOT_READ_AGAIN = (
     "others, inverted radiographs, and volumes that fell into slices"
 )
 _MIXED_CONTENT = (
-    "raw images, maps or tomosynthesis share a channel with other images; set content: image, raw, map or "
-    "tomosynthesis in its rule"
+    "raw images, maps, tomosynthesis or 3D ultrasound share a channel with other images; set content: image, raw, "
+    "map, tomosynthesis or volume in its rule"
 )
 
 

@@ -62,6 +62,16 @@ def test_colours_become_grey_unless_the_channels_are_named_after_them(run, sourc
     assert np.array_equal(read(out, "labelsTr/*"), [NODULE[CROP]])
 
 
+def test_volumes_and_pictures_share_no_channel_unnoticed(run, source, out):
+    write_picture(source, COLOURS[..., 0], mask=None)
+    geometry = {"ImageOrientationPatient": [1, 0, 0, 0, 1, 0], "ImagePositionPatient": lambda index: [0, 0, index]}
+    write_series(source / "3d", COLOURS, modality="US", **geometry)
+    assert "3D ultrasound share a channel" in run()
+    for content, slices in (("image", 1), ("volume", 3)):
+        assert "share a channel" not in run(rules=f"channels: {{US: {{content: {content}}}}}")
+        assert [nibabel.load(path).shape[2] for path in out.glob("imagesTs/*")] == [slices]
+
+
 def test_a_label_is_not_cut_by_the_crop(run, source, out):
     mask = np.roll(NODULE, 4, axis=1)
     write_picture(source, COLOURS[..., 0], mask)
