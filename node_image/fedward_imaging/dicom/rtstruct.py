@@ -10,7 +10,7 @@ from fedward_imaging.dicom.attributes import Attributes
 from fedward_imaging.dicom.errors import CUT_SHORT, DicomError
 from fedward_imaging.dicom.geometry import Floats, Layout, group_depths
 from fedward_imaging.dicom.outlines import fill, joins_centres
-from fedward_imaging.dicom.references import REFERENCED, References, images_of, uids
+from fedward_imaging.dicom.references import REFERENCED, Images, References, images_of, uids
 from fedward_imaging.dicom.sections import (
     SAME_PLANE_MM,
     Drawing,
@@ -72,14 +72,17 @@ class RtStruct:
         numbers = [region.integer("ROINumber") for region in self._regions[name]]
         return [images_of(each.items("ContourImageSequence")) for number in numbers for each in self._contours[number]]
 
-    def draw(self, name: str, stack: Stack) -> Drawing:
-        """Fill the contours of a structure."""
+    def draw(self, name: str, stack: Stack, only: Images | None = None) -> Drawing:
+        """Fill the contours of a structure, or only those that were drawn on some images."""
         if stack.series.is_picture:
             raise DicomError("contours cannot be placed on a picture without a position; export them as a DICOM-SEG")
         frames = uids(self._regions[name], "ReferencedFrameOfReferenceUID")
         if self._has_several_frames and frames - {stack.series.info.frame_of_reference}:
             raise DicomError("a structure lies in another frame of reference than the scan; it needs registration")
-        drawn = list(filter(None, (self._contours[region.integer("ROINumber")] for region in self._regions[name])))
+        drawn = [self._contours[region.integer("ROINumber")] for region in self._regions[name]]
+        if only is not None:
+            drawn = [[each for each in own if only & images_of(each.items("ContourImageSequence"))] for own in drawn]
+        drawn = list(filter(None, drawn))
         if not drawn:
             return Drawing([])
         sections = []

@@ -13,7 +13,7 @@ from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.frames import Frame, read_frame
 from fedward_imaging.dicom.geometry import axes_of, depths_of
 from fedward_imaging.dicom.pixels import Decoder, read_format
-from fedward_imaging.dicom.references import References, images_of, uids
+from fedward_imaging.dicom.references import Images, References, images_of, uids
 from fedward_imaging.dicom.sections import Drawing, Section, plane_gaps, slice_affine, widest_gap
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import Affine, affine_of
@@ -53,11 +53,13 @@ class Seg:
         """Return the source images of each frame of a structure."""
         return [images_of(_sources(self._groups[index])) for index in self._indices(name)]
 
-    def draw(self, name: str, stack: Stack) -> Drawing:
-        """Return the frames of a structure that are not empty."""
+    def draw(self, name: str, stack: Stack, only: Images | None = None) -> Drawing:
+        """Return the frames of a structure that are not empty, or only those that were drawn on some images."""
         numbers = self._numbers[name]
         sections = []
         for index in self._indices(name):
+            if only is not None and only.isdisjoint(images_of(_sources(self._groups[index]))):
+                continue
             pixels = self._marked(index, numbers).T
             if pixels.any() and (affine := self._affine(index, stack)) is not None:
                 sections.append(_cropped(pixels, affine))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -12,10 +14,12 @@ from fedward_imaging.dicom.interpolation import is_same_grid, regrid
 from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.references import References as References
 from fedward_imaging.dicom.rtstruct import RtStruct
-from fedward_imaging.dicom.sections import lies_beyond, paint
+from fedward_imaging.dicom.sections import Drawing, lies_beyond, paint
 from fedward_imaging.dicom.seg import Seg
 from fedward_imaging.dicom.stacks import Stack
 from fedward_imaging.io.grids import Grid
+
+_SEVERAL_VOLUMES = "a structure is drawn on several volumes of its series; export each under its own name"
 
 
 class Structures:
@@ -51,8 +55,7 @@ class Structures:
             DicomError: it is damaged, marks no voxel although it is not empty, or lies on slices that are missing.
         """
         with parsing():
-            self._check_volume(name, stack)
-            drawing = self._file.draw(name, stack)
+            drawing = self._draw(name, stack)
             painted = paint(drawing, stack.layout)
             mask = stack.layout.to_grid(painted)
             if stack.layout.crop and np.count_nonzero(mask) < np.count_nonzero(painted):
@@ -72,19 +75,56 @@ class Structures:
             self.notes.add("a structure reaches beyond the first or last slice, and was cut there")
         return mask
 
+    def _draw(self, name: str, stack: Stack) -> Drawing:
+        if len(_positions(stack)) <= len(stack.slices):  # the sources of contours are slow to read
+            return self._file.draw(name, stack)
+        if not is_redrawn(self._file.drawn_on(name), stack):
+            self._check_volume(name, stack)
+            return self._file.draw(name, stack)
+        drawing = self._file.draw(name, stack, only=stack.images)
+        if not drawing.sections:  # a SEG may store empty frames
+            raise DicomError(_SEVERAL_VOLUMES)
+        self.notes.add("a structure is drawn on several volumes; only its contours on the selected one are read")
+        return drawing
+
     def _check_volume(self, name: str, stack: Stack) -> None:
         """Keep the outlines of different time points, such as systole and diastole, from merging."""
-        positions = {
-            (header.sop_uid, frame.index): frame.position for header in stack.series.headers for frame in header.frames
-        }
-        if len(positions) <= len(stack.slices):
-            return
+        positions = _positions(stack)
         sources = [known for images in self._file.drawn_on(name) if (known := positions.keys() & images)]
         distinct = set(map(min, sources))
         if len({positions[image] for image in distinct}) < len(distinct):
-            raise DicomError("a structure is drawn on several volumes of its series; export each under its own name")
+            raise DicomError(_SEVERAL_VOLUMES)
         if sources and all(map(stack.images.isdisjoint, sources)):
             self.notes.add("a structure was drawn on another volume of its series than the selected one")
+
+
+def is_redrawn(sources: Collection[Images], stack: Stack) -> bool:
+    """Return whether a structure was drawn on this volume and again on others of its series, as in a heartbeat.
+
+    Outlines that share fewer than half of their slices may instead be the parts of one.
+
+    Args:
+        sources: the source images of each of its contours or frames.
+        stack: the selected volume.
+    """
+    positions = _positions(stack)
+    selected = stack.images
+    here = set()
+    elsewhere = set()
+    for images in sources:
+        known = positions.keys() & images
+        if not known:
+            return False
+        if known & selected:
+            here.add(positions[min(known & selected)])
+        else:
+            elsewhere.add(positions[min(known)])
+    return bool(here) and 2 * len(here & elsewhere) >= len(here | elsewhere)
+
+
+def _positions(stack: Stack) -> dict[tuple[str, int], tuple[float, ...]]:
+    """Return the position of each image of a stack's series."""
+    return {(header.sop_uid, frame.index): frame.position for header in stack.series.headers for frame in header.frames}
 
 
 def read_structures(header: Header) -> Structures:

@@ -10,7 +10,7 @@ from functools import lru_cache
 from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.series import Series
 from fedward_imaging.dicom.stacks import Address, Stack, addresses, choices
-from fedward_imaging.dicom.structures import read_structures
+from fedward_imaging.dicom.structures import is_redrawn, read_structures
 from fedward_imaging.importing.catalogue import Drawing
 
 _MOVING = ("orientation", "acquisition", "timePoint")
@@ -62,6 +62,9 @@ def place(
         sources = [known for images in referenced if (known := images & volumes.known)]
         sources = sources or volumes.listed_by(drawing)
         index = volumes.holding(sources)
+        redrawn = [number for number, stack in enumerate(stacks) if is_redrawn(referenced, stack)]
+        if index is None and len(redrawn) == 1 and all(images & volumes.known for images in referenced):
+            [index] = redrawn
         if index is None and (by_position or not (sources or has_rivals or volumes.moving)):
             index = 0
         if index is not None:
@@ -128,7 +131,10 @@ class _Volumes:
                     f'"{name}" was drawn on another {key} than the selected one; select {{{key}: drawn}}, or leave '
                     f"the structure out of labels; {_BY_POSITION}"
                 )
-        return f'"{name}" is drawn on several volumes or series; export the contours of each under their own name'
+        return (
+            f'"{name}" is drawn on several volumes or series; select one volume of a series that has all its slices '
+            "drawn, or export the contours of each under their own name"
+        )
 
     def _whole_files(self) -> set[tuple[str, int]]:
         """Return the first frames of files with several volumes; a reference without a frame's number reads as such."""

@@ -56,6 +56,45 @@ def test_a_label_does_not_land_on_another_phase(run, source, out, write):
     assert_labels(out, {1: {"liver": LIVER}})
 
 
+@pytest.mark.parametrize("write", [write_rtstruct, write_seg])
+def test_a_structure_on_two_phases_labels_the_selected_one_with_its_own_contours(run, source, out, write):
+    write_phases(source, write)
+    first = [dcmread(path) for path in sorted((source / "1").iterdir())]
+    earlier = write(source / "2/earlier", first, {"Liver": BESIDE})
+    drawing = dcmread(source / "2/drawing")
+    if write is write_seg:
+        frames = np.concatenate([drawing.pixel_array, earlier.pixel_array])
+        drawing.PixelData = np.packbits(frames, bitorder="little").tobytes()
+        drawing.NumberOfFrames = len(frames)
+        drawing.PerFrameFunctionalGroupsSequence.extend(earlier.PerFrameFunctionalGroupsSequence)
+    else:
+        drawing.ROIContourSequence[0].ContourSequence.extend(earlier.ROIContourSequence[0].ContourSequence)
+    save(drawing)
+    (source / "2/earlier").unlink()
+    rules = "channels: {MR: {select: {timePoint: %s}}}\nlabels: {liver: Liver}"
+    assert "select one in the rules with timePoint: 1, 2" in run(rules=rules % "drawn", code=1)
+    for phase, mask in ((1, BESIDE), (2, LIVER)):
+        assert "only its contours on the selected one" in run(rules=rules % phase)
+        assert_labels(out, {phase: {"liver": mask}})
+
+
+def test_a_structure_on_two_series_imports_once_each_has_its_own_name(run, source, out):
+    arterial = write_study(source, 1)
+    venous = write_study(source, 2, **same_study(arterial))
+
+    def export(masks):
+        drawing = write_rtstruct(source / "drawing", arterial + venous, masks)
+        [study] = drawing.ReferencedFrameOfReferenceSequence[0].RTReferencedStudySequence
+        study.RTReferencedSeriesSequence.append(item(SeriesInstanceUID=venous[0].SeriesInstanceUID))
+        save(drawing)
+
+    export({"Liver": np.dstack([LIVER, BESIDE])})
+    assert "under their own name" in run(rules="labels: {liver: [Liver, Leber]}", code=1)
+    export({"Liver": np.dstack([LIVER, NOTHING]), "Leber": np.dstack([NOTHING, BESIDE])})
+    run()
+    assert_labels(out, {1: {"liver": LIVER}, 2: {"liver": BESIDE}})
+
+
 def test_a_drawing_may_name_its_phase_only_in_its_list_of_images(run, source, out):
     write_phases(source)
     drawing = dcmread(source / "2/drawing")
@@ -101,18 +140,6 @@ def test_contours_that_name_no_phase_need_a_rule(run, source, out, tmp_path):
     assert "set drawnOn: frameOfReference" in run(rules=rules, code=1)
     run(rules=rules + "drawnOn: frameOfReference")
     assert_labels(out, {2: {"liver": LIVER}})
-
-
-def test_one_file_labels_each_series_with_its_own_structures(run, source, out):
-    arterial = write_study(source, 1)
-    venous = write_study(source, 2, **same_study(arterial))
-    masks = {"Liver": np.dstack([LIVER, NOTHING]), "Leber": np.dstack([NOTHING, BESIDE])}
-    drawing = write_rtstruct(source / "drawing", arterial + venous, masks)
-    listed = drawing.ReferencedFrameOfReferenceSequence[0].RTReferencedStudySequence[0].RTReferencedSeriesSequence
-    listed.append(item(SeriesInstanceUID=venous[0].SeriesInstanceUID))
-    save(drawing)
-    run(rules="labels: {liver: [Liver, Leber]}")
-    assert_labels(out, {1: {"liver": LIVER}, 2: {"liver": BESIDE}})
 
 
 def test_a_lesion_on_a_repeated_series_does_not_become_background(run, source, out):

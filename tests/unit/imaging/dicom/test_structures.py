@@ -94,15 +94,29 @@ def test_the_contours_of_two_time_points_are_not_merged(tmp_path):
     first, second = (
         write_series(tmp_path / "mr", EMPTY, SeriesInstanceUID="1.2", TriggerTime=time, **FRAME) for time in (0, 300)
     )
-    write_rtstruct(
-        tmp_path / "labels", first + second, {"both": np.dstack([RING, RING]), "late": np.dstack([EMPTY, RING])}
-    )
+    masks = {
+        "both": np.dstack([RING, MASKS["overlapping"]]),
+        "parts": np.dstack([RING * (np.arange(6) <= 2), RING * (np.arange(6) >= 2)]),
+        "late": np.dstack([EMPTY, RING]),
+    }
+    write_rtstruct(tmp_path / "labels", first + second, masks)
     stack = stack_in(tmp_path / "mr", timePoint=1)
     structures = structures_in(tmp_path / "labels")
     with pytest.raises(DicomError, match="several volumes"):
-        structures.mask("both", stack)
+        structures.mask("parts", stack)
     structures.mask("late", stack)
     assert "another volume" in structures.notes.pop()
+    assert np.array_equal(structures.mask("both", stack), RING)
+
+
+def test_contours_that_skip_slices_have_a_note_until_they_are_interpolated(tmp_path):
+    solid = RING[:, :, 1:2] & (np.arange(6) < 5)
+    series = write_series(tmp_path / "ct", EMPTY)
+    for drawn, has_note in ((solid & (np.arange(6) % 2 == 0), True), (solid, False)):
+        write_rtstruct(tmp_path / "labels", series, {"ring": drawn})
+        structures = structures_in(tmp_path / "labels")
+        assert np.array_equal(structures.mask("ring", stack_in(tmp_path / "ct")), drawn)
+        assert any("interpolate it" in note for note in structures.notes) == has_note
 
 
 def test_a_repeated_contour_is_no_hole(tmp_path):
