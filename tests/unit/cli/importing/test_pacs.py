@@ -64,7 +64,8 @@ class Proxy(BaseHTTPRequestHandler):
         server = self.server
         server.paths.append(self.path)
         path = re.sub(r"limit=\d+", "limit=4", self.path)
-        fault = server.fault(path) if self.headers["Authorization"] == "Bearer secret" else 401
+        refusal = {"Bearer secret": None, "Bearer visitor": 403}.get(self.headers["Authorization"], 401)
+        fault = refusal or server.fault(path)
         if int(re.search(r"limit=(\d+)|$", self.path)[1] or 0) > 200:  # as Azure does
             fault = 400
         if re.search(r"/studies/[\d.]+/instances", path):  # optional, and absent at AWS
@@ -94,10 +95,10 @@ def pacs(orthanc, run, tmp_path):
     context.load_cert_chain(orthanc.folder / "ca", orthanc.folder / "key")
     (tmp_path / "token").write_text("secret\n")
 
-    def pull(code=0, is_trusted=True):
+    def pull(code=0, is_trusted=True, path="/dicom-web"):
         options = ["--studies", orthanc.folder / "studies", "--token-file", tmp_path / "token"]
         options += ["--ca-file", orthanc.folder / "ca"] if is_trusted else []
-        return run(*options, source=f"https://127.0.0.1:{server.server_port}/dicom-web", code=code)
+        return run(*options, source=f"https://127.0.0.1:{server.server_port}{path}", code=code)
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
         server.socket = context.wrap_socket(server.socket, server_side=True)
@@ -111,6 +112,7 @@ def test_the_listed_studies_are_imported_and_an_unknown_one_is_reported(orthanc,
     (tmp_path / "studies").write_text((orthanc.folder / "studies").read_text() + "1.2.3.4")
     text = run("--studies", tmp_path / "studies", source=f"http://127.0.0.1:{orthanc.port}/dicom-web/", code=1)
     assert "no such study" in text
+    run("--studies", orthanc.folder / "studies", source=f"http://127.0.0.1:{orthanc.port}/dicom-web/")
     assert_labels(out, EXPECTED)
 
 
@@ -140,17 +142,53 @@ def test_a_refusal_that_would_repeat_does_not_advise_another_run(pacs, status):
     assert "run again" not in text
 
 
-def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs):
+def test_a_server_that_cuts_lists_short_gives_no_partial_study(pacs, out):
     pacs.fault = lambda _: "no paging"
     assert "does not list a study in full" in pacs.pull(code=2)
+    pacs.fault = lambda _: None
+    pacs.pull()
+    assert_labels(out, EXPECTED)
 
 
-def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, tmp_path):
+def test_an_unknown_authority_gets_no_token_and_a_wrong_token_no_retry(pacs, out, tmp_path):
     assert "--ca-file" in pacs.pull(code=2, is_trusted=False)
     assert pacs.paths == []
     (tmp_path / "token").write_text("expired")
     assert "--token-file" in pacs.pull(code=2)
     assert len(pacs.paths) == 1
+    (tmp_path / "token").write_text("visitor")
+    assert "HTTP 403; check --token-file and its rights" in pacs.pull(code=2)
+    (tmp_path / "token").write_text("secret")
+    pacs.pull()
+    assert_labels(out, EXPECTED)
+
+
+def test_a_pacs_imports_once_its_address_and_its_formats_are_corrected(pacs, out):
+    assert "HTTP 404; check the address, which often ends in /dicom-web" in pacs.pull(code=2, path="/archive")
+    assert "without a query" in pacs.pull(code=2, path="/dicom-web?user=me")
+    pacs.fault = lambda path: 406 if "/instances/" in path else None
+    assert "HTTP 406; it must offer DICOM JSON" in pacs.pull(code=2)
+    pacs.fault = lambda _: None
+    pacs.pull()
+    assert_labels(out, EXPECTED)
+
+
+def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, orthanc, run, out, tmp_path):
+    studies = ["--studies", orthanc.folder / "studies", "--retries=0"]
+    address = f"https://127.0.0.1:{pacs.server_port}/dicom-web"
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.2", 0))  # held by this test, and not known as this machine's own name
+        silent = f"http://127.0.0.2:{closed.getsockname()[1]}"
+        for message, source, options in (
+            ("needs --studies", address, []),
+            ("there is no such file", address, [*studies, "--ca-file", tmp_path / "absent"]),
+            ("give its address with https://", address.removeprefix("https://"), studies),
+            ("use an https address", silent, [*studies, "--token-file", tmp_path / "token"]),
+            ("cannot be reached; check the address", silent, studies),
+        ):
+            assert message in run(*options, source=source, code=2)
+    pacs.pull()
+    assert_labels(out, EXPECTED)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])

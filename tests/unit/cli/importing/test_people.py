@@ -79,6 +79,13 @@ def test_single_slices_of_different_people_with_one_placeholder_form_no_volume(r
     assert "5 unlabelled cases of 5 patients" in run(rules="patient: study")
 
 
+def test_real_names_tell_the_people_of_a_placeholder_apart(run, source, tmp_path):
+    for number, name in enumerate(("Doe^Jane", "Doe^Jane", "Roe^Mary")):
+        write_study(source, number, PatientID="ANON", PatientName=name)
+    assert "patient: name if the names are real" in run()
+    assert "3 unlabelled cases of 2 patients" in run(rules="patient: name", out=tmp_path / "new")
+
+
 def test_one_person_with_two_ids_gets_a_note_whose_remedy_lasts(run, source, out):
     for number in (1, 2):
         write_study(source, number, {"Liver": LIVER}, **ERIKA)

@@ -154,6 +154,25 @@ def test_one_of_several_volumes_must_be_selected(tmp_path, keyword, written, sel
         assert np.array_equal(volume_in(tmp_path, **{selector: value}).values, VALUES + offset)
 
 
+@pytest.mark.parametrize(
+    ("attributes", "remedy"),
+    [
+        ({"PatientID": lambda index: str(index // 3)}, "export them with distinct UIDs"),
+        ({"ImageType": r"ORIGINAL\PRIMARY\LOCALIZER"}, "use the series of the scan"),
+        ({"ImagePositionPatient": None, "ImageOrientationPatient": None}, "export the original series"),
+        ({}, "the series has no echo 2, only 1; correct the rules"),
+    ],
+)
+def test_a_refused_series_is_read_once_the_export_or_the_rule_is_corrected(tmp_path, attributes, remedy):
+    images = write_series(tmp_path, VALUES, **attributes)
+    with pytest.raises(DicomError, match=remedy):
+        volume_in(tmp_path, echo=2)
+    for image in images:
+        Path(image.filename).unlink()
+    write_series(tmp_path, VALUES)
+    assert np.array_equal(volume_in(tmp_path, echo=1).values, VALUES)
+
+
 def test_consecutive_acquisitions_are_one_volume(tmp_path):
     write_series(tmp_path, VALUES, AcquisitionNumber=lambda index: index // 2)
     assert np.array_equal(volume_in(tmp_path).values, VALUES)
