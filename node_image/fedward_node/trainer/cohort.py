@@ -59,6 +59,8 @@ class CohortKeeper:
         if cohort.key not in ("", key_id(key)):
             detail = "the site's key for cohorts has changed since this job, or the one it continues, began; restore it"
             raise RefusedError(Reason.DATASET_UNREADABLE, detail)
+        if self._plan.model.initial and not (cohort.members or cohort.earlier):
+            _log.warning("this site has no cohort of model.initial, so it may score patients that trained it")
         write_file(folder.key, key)
         write_file(folder.fixed, cohort.to_json())
 

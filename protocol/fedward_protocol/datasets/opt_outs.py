@@ -77,9 +77,9 @@ def _decode(content: bytes) -> str:
 
 
 def _names_in(line: str) -> frozenset[str]:
-    """Return a line as a whole, and its first cell: a spreadsheet may add a date, and a person a comment."""
+    """Return a line as a whole, and each of its cells. One that is a date names nobody, and does no harm."""
     if line.lstrip().startswith("#"):
         return frozenset()
-    first_cell = re.split(r"[,;\t]|\s#", line.strip())[0]
+    cells = re.split(r"[,;\t]", re.split(r"\s#", line.strip())[0])
     # The CSV files of an import have an apostrophe before names such as 007.
-    return frozenset(each.strip().strip('"').removeprefix("'").strip() for each in (line, first_cell)) - {""}
+    return frozenset(each.strip().strip('"').removeprefix("'").strip() for each in (line, *cells)) - {""}

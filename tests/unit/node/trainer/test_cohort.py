@@ -109,6 +109,7 @@ async def test_a_patient_who_opts_out_does_not_return(site, data, start):
     [
         ("opt-out.txt", "# withdrawn\r\n\r\n müller03 \r\n".encode("utf-8-sig")),
         ("Opt-Out.txt.txt", "Müller03".encode("utf-16")),
+        ("opt-out.txt", "nobody, Müller03\n".encode()),
         ("opt-out.csv", '"Müller03";2026-03-04\n'.encode("cp1252")),
         ("opt-out.txt", "Mu\u0308ller03_0000.nii.gz # by letter".encode()),
     ],
