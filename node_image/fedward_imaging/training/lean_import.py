@@ -8,6 +8,7 @@ from contextlib import contextmanager
 
 _UNUSED = (
     "cupy",
+    "cv2",
     "huggingface_hub",
     "ignite",
     "matplotlib",

@@ -84,7 +84,7 @@ def test_job_tokens_carry_the_policy_and_only_the_owner_can_read_keys(folder, do
     assert token.plan_digest == attempt.plan.digest().hex()
     keys = [*folder.run.rglob("tls.key"), *folder.run.glob("orders/*")]
     assert {stat.S_IMODE(each.stat().st_mode) for each in keys} == {0o600}
-    assert (len(keys), stat.S_IMODE(folder.run.stat().st_mode)) == (5, 0o700)
+    assert (len(keys), stat.S_IMODE(folder.run.stat().st_mode)) == (6, 0o700)
 
 
 def part(number, site, dice=0.5, samples=10):

@@ -15,8 +15,18 @@ ROOT = Path(__file__).parents[3]
 FOLDER = ROOT / "scripts" / "requirements"
 LOCKS = sorted(FOLDER.glob("*.txt"))
 EXTRAS = ("operator", "server", "gateway", "tracker", "node", "phantom", "cli", "dev")
-NOT_IN_TRAINERS = {"batchgenerators", "mlflow", "mlflow-skinny", "mlflow-tracing", "pydicom", "requests"}
+NOT_IN_TRAINERS = {
+    "batchgenerators",
+    "mlflow",
+    "mlflow-skinny",
+    "mlflow-tracing",
+    "opencv-python-headless",
+    "pydicom",
+    "requests",
+}
 """They need a network, which trainers do not have, or come with nnU-Net, which takes an image of its own.
+
+OpenCV comes with rt-utils, which only tests use.
 
 DICOM is converted by `fedward data import` before a trainer reads it.
 """
