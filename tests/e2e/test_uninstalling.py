@@ -47,8 +47,8 @@ def test_an_uninstalled_hospital_keeps_its_records_policy_and_data(federation):
     assert claims == {f"persistentvolumeclaim/{name}" for name in names}
     assert "sitepolicy.fedward.io/south" in kept
     secrets = {each for each in kept if each.startswith("secret/")}
-    # Kept so that a reinstalled site has the same identity.
-    assert secrets == {
+    # Kept so that a reinstalled site has the same identity, and can read its cohorts.
+    assert secrets == {"secret/fedward-cohort-key"} | {
         f"secret/{name}"
         for name in ("fedward-gateway-tls", "fedward-hub-access", "fedward-site-request", "fedward-site-signing")
     }
