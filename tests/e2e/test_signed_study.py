@@ -1,0 +1,99 @@
+"""One hospital declines a job; another adds patients, loses its pod and takes a patient out while the job runs."""
+
+import json
+import shutil
+
+import numpy as np
+import pytest
+from hack.federation.installation import RESEARCH, ended, pods
+from hack.kube.waiting import wait_until
+from tests.process import cohort_program
+from tests.process.cohort_program import add_patients
+from tests.process.test_signed_study import LEAVING, training_patients
+
+from fedward_cli.results import read_result
+from fedward_node.gateway.audit import read_records
+from fedward_protocol.tensors import read_tensors
+
+pytestmark = pytest.mark.e2e
+
+
+@pytest.fixture
+def data(federation):
+    """The hospitals' folders, with 20 patients each. South approves jobs by hand."""
+    folder = federation.folder / "data"
+    for number, site in enumerate(federation.sites):
+        add_patients(folder / site, range(100 * number, 100 * number + 20))
+    (folder / "north/pause").touch()
+    set_approval(federation, "manual")
+    yield folder
+    federation.hub.kubectl(
+        "delete", "fjob/cohort-program", "cm/cohort-program-code", "-n", RESEARCH, "--ignore-not-found"
+    )
+    set_approval(federation, "automatic")
+    for site in federation.sites:
+        shutil.rmtree(folder / site / "patients")
+    for name in ("pause", "opt-out.txt"):
+        (folder / "north" / name).unlink(missing_ok=True)
+
+
+def set_approval(federation, approval):
+    patch = json.dumps({"spec": {"approval": approval}})
+    federation.hospital.kubectl("patch", "spol", "south", "-n", "south", "--type=merge", "-p", patch)
+
+
+def submit(federation, data, file):
+    options = [f"--site={site}={data / site}" for site in federation.sites]
+    options += ["--rounds=4", "--test-fraction=0.2", "--set=data.dataset=brats"]
+    options += ["--set=rounds.quorum=2", "--set=rounds.grace=1s", "--set=study.title=Who was trained on"]
+    options += ["--set=rounds.deadline=30s"]  # for so long the job waits for the hospital that declines
+    federation.fedward(federation.hub, "run", cohort_program.__file__, *options, f"--save={file}")
+    federation.hub.kubectl("apply", "-n", RESEARCH, "-f", str(file))
+
+
+def test_a_job_completes_without_scoring_a_trained_patient(federation, data, tmp_path):
+    name, hospital = "cohort-program", federation.hospital
+    submit(federation, data, tmp_path / "job.yaml")
+    wait_until("south is asked", lambda: federation.site_of(name, "south").get("reason") == "ApprovalPending")
+    review = federation.fedward(hospital, "review", name, "-n", "south", "--html", str(tmp_path / "review.html"))
+    assert "Who was trained on" in review
+    federation.fedward(hospital, "decline", name, "-n", "south", "--reason", "no ethics vote yet")
+    wait_until("the reason", lambda: "no ethics vote yet" in federation.site_of(name, "south").get("message", ""))
+
+    def wait_for_pause(other_than=None):
+        def paused():
+            found = [each["metadata"]["name"] for each in pods(hospital, "north", "trainer") if is_running(each)]
+            return [
+                pod for pod in found if pod != other_than and "PAUSED" in hospital.kubectl("logs", pod, "-n", "north")
+            ]
+
+        return wait_until("north trains round 2", paused)[0]
+
+    lost = wait_for_pause()
+    add_patients(data / "north", range(20, 60))
+    hospital.kubectl("delete", "pod", lost, "-n", "north")
+    wait_for_pause(other_than=lost)
+    (data / "north/opt-out.txt").write_text(f"patient-{LEAVING}\n")
+    (data / "north/pause").unlink()
+    status = federation.wait_for_end(name)
+    assert ended(status) == "Completed", status
+
+    out = tmp_path / "out"
+    federation.fedward(federation.hub, "report", name, "-n", RESEARCH, "--out", str(out))
+    trained = read_tensors(out / "model.safetensors")["trained"][:100]
+    assert set(np.flatnonzero(trained)) == training_patients(20)
+    assert trained[LEAVING] == pytest.approx(1)  # two rounds, as one of two equal sites
+    totals = {(each.split, each.value, each.cases) for each in read_result(out).scores if not each.site}
+    assert totals == {("validation", 0, 8), ("test", 0, 8)}
+
+    used = federation.fedward(hospital, "audit", "patient", f"patient-{LEAVING}", "-n", "north")
+    assert f"{RESEARCH}/{name} on brats" in used
+    for site in ("north", "south"):
+        federation.fedward(hospital, "audit", "export", "-n", site, "--out", str(tmp_path / site))
+    assert "1 opted out; 40 new cases not used" in (tmp_path / "north/summary.html").read_text()
+    at_south = [each["event"] for each in read_records(tmp_path / "south") if name in each["facts"].get("job", "")]
+    assert at_south == ["declined"]
+
+
+def is_running(pod):
+    return pod["status"]["phase"] == "Running" and "deletionTimestamp" not in pod["metadata"]
