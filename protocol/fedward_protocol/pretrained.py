@@ -36,4 +36,12 @@ RESNET_18 = PretrainedWeights(
     origin="trained on ImageNet by Wightman et al.",
 )
 
-PRETRAINED = {each.name: each for each in (RESNET_18,)}
+DINOV2_SMALL = PretrainedWeights(
+    name="facebook/dinov2-small",
+    revision="ed25f3a31f01632728cabb09d1542f84ab7b0056",
+    sha256="ae1e99fcefd534ed978cdeb8326f08030c96e28b7a81ffcbc98a857c84d14be1",
+    licence="Apache-2.0",
+    origin="trained without labels on LVD-142M by Oquab et al.",
+)
+
+PRETRAINED = {each.name: each for each in (RESNET_18, DINOV2_SMALL)}
