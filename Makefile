@@ -60,6 +60,7 @@ installs: setup ## install each extra in an empty environment; train and predict
 gpu: setup      ## train and predict on this machine's GPU; fails without one
 	@$(BIN)/python -m fedward_node.trainer gpu
 	@$(BIN)/pytest -q tests/gpu
+	@$(BIN)/python -m bench steps
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
 	@$(BIN)/python -m hack.kube.build
 

@@ -11,17 +11,17 @@ from contextlib import contextmanager
 from typing import Any, Protocol
 
 import torch
-from monai.data import DataLoader
 from monai.networks.nets import DynUNet
 
 import fedward
 from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
+from fedward_imaging.segmentation.loading import load_batches, worker_count
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.specification import has_resnet, volume_patch
-from fedward_imaging.segmentation.transforms import Crop, Crops, mirrored_axes
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
 from fedward_imaging.training.layers import start_training, trained_parameters
@@ -30,10 +30,6 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
-_PREFETCHED_BYTES = 2**30
-"""Of crops that a DataLoader's workers hold in /dev/shm, which has 2 GiB in a trainer's pod by default."""
-_MOST_WORKERS = 32
-"""A pod without a CPU limit sees all cores of its node."""
 _MOST_OVERFLOWS = 10
 """Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
 
@@ -143,7 +139,9 @@ def _train(
     start_training(network, plan.model)
     saved_at = time.monotonic()
     waits: list[float] = []
-    for count, crops in _load(cases, list(itertools.islice(batches, done, total)), plan, stepper.device, waits):
+    remaining = list(itertools.islice(batches, done, total))
+    loaded = load_batches(cases, remaining, plan, stepper.device, worker_count(stepper.device), waits)
+    for batch, crops in zip(remaining, loaded, strict=True):
         if task.stopped:
             return
         if done % steps_per_epoch == 0:
@@ -151,40 +149,13 @@ def _train(
         done += 1
         loss = stepper.step(done, crops)
         loss_sum += loss
-        reported = size if private else count  # a Poisson sample's size is secret
+        reported = size if private else len(batch)  # a Poisson sample's size is secret
         task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=stepper.amp_scale())
         waits.clear()
         if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
             checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
             saved_at = time.monotonic()
     checkpoint.state.update(steps=done, loss=loss_sum)
-
-
-def _load(
-    cases: Sequence[Item], batches: list[list[tuple[int, int]]], plan: Plan, device: torch.device, waits: list[float]
-) -> Iterator[tuple[int, Iterable[Crop]]]:
-    """Yield each batch's size and crops. They are loaded singly, so that a large batch does not fill /dev/shm."""
-    training = plan.training
-    dataset = Crops(cases, volume_patch(plan), mirrored_axes(plan), training.augmentation, training.foreground_fraction)
-    crop_bytes = 4 * (len(plan.data.modalities) + 1) * math.prod(training.patch)
-    room = _PREFETCHED_BYTES // crop_bytes
-    workers = min(max(1, torch.get_num_threads() - 1), _MOST_WORKERS, room) if device.type == "cuda" else 0
-    ahead = min(room // workers, max(2, training.batch_size)) if workers else None
-    indices = [index for batch in batches for index in batch]
-    loader = DataLoader(dataset, workers, sampler=indices, collate_fn=list, prefetch_factor=ahead)
-    loaded = iter(loader)  # draws from torch's generator, so it must come before an epoch is seeded
-    crops = (Crop(*(each.to(device) for each in crop)) for (crop,) in _timed(loaded, waits))
-    for batch in batches:
-        yield len(batch), itertools.islice(crops, len(batch))
-
-
-def _timed(loader: Iterable[Any], waits: list[float]) -> Iterator[Any]:
-    """Yield the loader's items, and append the seconds that each took to `waits`."""
-    asked_at = time.monotonic()
-    for item in loader:
-        waits.append(time.monotonic() - asked_at)
-        yield item
-        asked_at = time.monotonic()
 
 
 class _Stepper:

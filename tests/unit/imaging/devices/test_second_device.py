@@ -10,6 +10,8 @@ from tests.unit.node.trainer import brats_folders as folders
 
 pytestmark = pytest.mark.torch
 
+EVERY_CHANGE = {"probability": 1, "rotation": 30, "scaling": 0.2, "gamma": 0.3, "noise": 0.1}
+
 
 def with_resnet(plan):
     return folders.a_plan(model={"network": {"name": "ResNetUNet"}}, data=plan.data, training=plan.training)
@@ -38,7 +40,7 @@ def work(network, plan, cases, folder):
     "plan",
     [
         models.organ_plan(activation="softmax", spacing=[1.8, 1.3, 1.6], largestComponent=["spleen"]),
-        models.organ_plan(activation="sigmoid", optimizer={"name": "SGD"}),
+        models.organ_plan(activation="sigmoid", optimizer={"name": "SGD"}, augmentation=EVERY_CHANGE),
         models.organ_plan(differentialPrivacy={"noiseMultiplier": 2}),
         with_resnet(models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "SGD"})),
     ],

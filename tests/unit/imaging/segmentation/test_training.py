@@ -1,5 +1,6 @@
 import numpy as np
 import pytest
+from scipy import ndimage
 from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
 from tests.unit.node.trainer import program_agent as agent
 
@@ -139,7 +140,11 @@ def test_turned_and_mirrored_crops_keep_image_and_label_together(tmp_path):
     for crop in crops:
         liver, spleen = crop.regions().numpy()
         assert (liver | spleen).any()
-        assert np.abs(crop.image[0].numpy() - liver - 2 * spleen).mean() < 0.1
+        labels = liver + 2 * spleen
+        # At a border the image is interpolated, and the label is not.
+        is_within = ndimage.minimum_filter(labels, 3, mode="constant") == ndimage.maximum_filter(labels, 3)
+        assert labels[is_within].any()
+        assert np.abs(crop.image[0].numpy() - labels)[is_within].mean() < 0.02
     assert len({crop.label.numpy().tobytes() for crop in crops}) == 8
 
 

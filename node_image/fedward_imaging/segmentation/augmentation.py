@@ -1,0 +1,80 @@
+"""Make crops from their sources on the device that trains: turn and mirror each, then change all intensities at once.
+
+MONAI's random transforms take one image at a time, and would draw their own random numbers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import torch
+
+from fedward_imaging.boxes import relative, shape_of, whole
+from fedward_imaging.segmentation.resampling import cut, resample
+from fedward_imaging.segmentation.sampling import Draw, Samples, source_sizes, window
+
+_CROP = (1, 2, 3, 4)
+"""The axes of a batch (crops, channels, X, Y, Z) that belong to one crop."""
+_TINY = 1e-7
+
+
+class Crop(NamedTuple):
+    """A training example: image (channels, *patch), and label (1, *patch) and parts as in `Item`."""
+
+    image: torch.Tensor
+    label: torch.Tensor
+    parts: torch.Tensor
+
+    def regions(self) -> torch.Tensor:
+        """Return 0, `INSIDE` or `UNKNOWN` (regions, *patch). With a hundred regions that is too large to be loaded."""
+        return self.parts.T[:, self.label[0].long()]
+
+
+def augment(samples: Samples, patch: Sequence[int], device: torch.device) -> list[Crop]:
+    """Return the crops on a device. Their noise comes from torch's generator of that device."""
+    draws = samples.draws
+    sizes = source_sizes(draws)
+    channels = len(draws[0].contrast)
+    image_sources = torch.split(samples.images.to(device), [channels * size for size in sizes])
+    label_sources = torch.split(samples.labels.to(device), sizes)
+    images = [_place(each, draw, patch, "bilinear") for each, draw in zip(image_sources, draws, strict=True)]
+    labels = [_place(each, draw, patch, "nearest") for each, draw in zip(label_sources, draws, strict=True)]
+    parts = torch.split(samples.parts.to(device), samples.part_counts)
+    return list(map(Crop, _change_intensities(torch.stack(images), draws), labels, parts))
+
+
+def _place(flat: torch.Tensor, draw: Draw, patch: Sequence[int], mode: str) -> torch.Tensor:
+    """Crop, turn and scale in one step, so that a turned crop has anatomy in its corners and not padding."""
+    values = flat.view(-1, *shape_of(draw.source))
+    if draw.matrix is not None:
+        values = resample(values, draw.source, whole(patch), draw.matrix, mode, "zeros").to(flat.dtype)
+    elif values.shape[1:] != tuple(patch):
+        values = cut(values, relative(window(draw.corner, patch), draw.source))
+    return values.flip([1 + axis for axis in draw.mirrored]) if draw.mirrored else values
+
+
+def _change_intensities(images: torch.Tensor, draws: Sequence[Draw]) -> torch.Tensor:
+    """Change a batch (crops, channels, X, Y, Z) in place."""
+    images *= _factors(images, [draw.contrast for draw in draws])
+    images += _factors(images, [draw.brightness for draw in draws])
+    if rows := [row for row, draw in enumerate(draws) if draw.gamma != 1]:
+        images[rows] = _gamma(images[rows], _factors(images, [[draws[row].gamma] for row in rows]))
+    if rows := [row for row, draw in enumerate(draws) if draw.noise]:
+        clean = images[rows]
+        images[rows] = clean + torch.randn_like(clean) * _factors(images, [[draws[row].noise] for row in rows])
+    return images
+
+
+def _factors(images: torch.Tensor, values: list[list[float]]) -> torch.Tensor:
+    """Return a value for each crop, or for each of its channels, in a shape that fits the batch."""
+    return images.new_tensor(values)[..., None, None, None]
+
+
+def _gamma(images: torch.Tensor, exponents: torch.Tensor) -> torch.Tensor:
+    """Raise each crop's intensities to a power, and restore their mean and standard deviation, as nnU-Net does."""
+    lowest = images.amin(_CROP, keepdim=True)
+    changed = ((images - lowest) / (images.amax(_CROP, keepdim=True) - lowest + _TINY)) ** exponents
+    deviation, mean = torch.std_mean(images, _CROP, keepdim=True)
+    new_deviation, new_mean = torch.std_mean(changed, _CROP, keepdim=True)
+    return (changed - new_mean) * (deviation / (new_deviation + _TINY)) + mean

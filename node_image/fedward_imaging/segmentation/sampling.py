@@ -1,0 +1,199 @@
+"""Draw where each crop lies and how it changes, and copy the voxels that it needs.
+
+This is all that a loader's process does. The arithmetic is left to `augmentation`, on the device that trains.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from scipy.spatial.transform import Rotation
+
+from fedward_imaging.boxes import Box, intersection, shape_of, whole
+from fedward_imaging.segmentation.cases import INSIDE, Item
+from fedward_imaging.segmentation.resampling import source_box
+from fedward_protocol.plan import Augmentation
+
+_THICK = 3
+"""Slices are thick if they lie so many times further apart than the voxels within them."""
+
+Index: TypeAlias = tuple[int, int]
+"""A case and a seed, so that a crop does not depend on the process that draws it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Draw:
+    """The random choices for one crop.
+
+    Attributes:
+        corner: the crop's first voxel in the case, before it is turned.
+        matrix: indices of a turned crop to those of the case, 4 × 4; None if it is not turned.
+        source: the voxels of the case that the crop is made from.
+        mirrored: axes.
+        contrast: the factor of each channel.
+        brightness: added to each channel.
+        gamma: the exponent of the intensities; 1 leaves them.
+        noise: standard deviation of Gaussian noise.
+    """
+
+    corner: tuple[int, ...]
+    matrix: NDArray[np.float64] | None
+    source: Box
+    mirrored: tuple[int, ...]
+    contrast: list[float]
+    brightness: list[float]
+    gamma: float
+    noise: float
+
+
+@dataclass(frozen=True, slots=True)
+class Samples:
+    """The sources of several crops. They share three tensors, because each one passes between processes by itself.
+
+    Attributes:
+        draws: one for each crop.
+        images: the flattened images (channels, *source), one after the other.
+        labels: the flattened labels, likewise.
+        parts: the tables of `Item`, one below the other.
+        part_counts: the rows of each table.
+    """
+
+    draws: list[Draw]
+    images: torch.Tensor
+    labels: torch.Tensor
+    parts: torch.Tensor
+    part_counts: list[int]
+
+
+class Sampler(torch.utils.data.Dataset[Samples]):
+    """Draws the crops of a list of indices.
+
+    Args:
+        cases: to draw from.
+        patch: three numbers.
+        mirror: axes.
+        augmentation: as in the plan.
+        foreground_fraction: as in the plan.
+    """
+
+    def __init__(
+        self,
+        cases: Sequence[Item],
+        patch: Sequence[int],
+        mirror: Sequence[int],
+        augmentation: Augmentation | None,
+        foreground_fraction: float | None,
+    ) -> None:
+        self.patch = tuple(patch)
+        self._cases = cases
+        self._mirror = mirror
+        self._changes = augmentation or Augmentation()
+        self._foreground_fraction = foreground_fraction
+        self._centres_background = augmentation is None and foreground_fraction is None
+
+    def __getitem__(self, indices: Sequence[Index]) -> Samples:
+        cases = [self._cases[case]() for case, _ in indices]
+        draws = [self._draw(case, np.random.default_rng(seed)) for case, (_, seed) in zip(cases, indices, strict=True)]
+        sources = list(zip(cases, (draw.source for draw in draws), strict=True))
+        return Samples(
+            draws,
+            images=_join([case["image"][:, *source] for case, source in sources]),
+            labels=_join([case["label"][:, *source] for case, source in sources]),
+            parts=torch.cat([case["parts"] for case in cases]),
+            part_counts=[len(case["parts"]) for case in cases],
+        )
+
+    def expected_voxels(self) -> int:
+        """Return a generous mean of the voxels in a crop's source, which is larger than the crop if that is turned."""
+        angle = math.radians(min(self._changes.rotation, 45))
+        growth = (math.cos(angle) + math.sin(angle)) * (1 + self._changes.scaling)
+        turned = growth ** sum(length > 1 for length in self.patch)
+        return math.ceil(math.prod(self.patch) * (1 + self._changes.probability * (turned - 1)))
+
+    def _draw(self, case: dict[str, Any], random: np.random.Generator) -> Draw:
+        changes = self._changes
+        channels, *shape = case["image"].shape
+        is_turned, has_gamma, has_noise = random.random(3) < changes.probability
+        corner = self._corner(case, random)
+        matrix = None
+        source = intersection(window(corner.tolist(), self.patch), whole(shape))
+        if is_turned and (changes.rotation or changes.scaling):
+            matrix = np.eye(4)
+            matrix[:3, :3] = self._turn(np.array(case["spacing"]), random)
+            middle = (np.array(self.patch) - 1) / 2
+            matrix[:3, 3] = corner + middle - matrix[:3, :3] @ middle
+            source = source_box(whole(self.patch), matrix, shape)
+        assert source is not None
+        return Draw(
+            corner=tuple(corner.tolist()),
+            matrix=matrix,
+            source=source,
+            mirrored=tuple(axis for axis in self._mirror if random.random() < 0.5),
+            contrast=(1 + random.uniform(-changes.intensity, changes.intensity, channels)).tolist(),
+            brightness=random.uniform(-changes.intensity, changes.intensity, channels).tolist(),
+            gamma=1 + random.uniform(-changes.gamma, changes.gamma) if has_gamma else 1.0,
+            noise=random.uniform(0, changes.noise) if has_noise else 0.0,
+        )
+
+    def _corner(self, case: dict[str, Any], random: np.random.Generator) -> NDArray[np.int64]:
+        """Return the crop's first voxel. A crop lies within the case, or a smaller case within the crop."""
+        shape = case["image"].shape[1:]
+        room = np.subtract(shape, self.patch)
+        lowest = np.minimum(room, 0)
+        highest = np.maximum(room, 0)
+        if self._centres_background:  # a smaller case also lies in the middle, as it does in prediction
+            lowest = -(np.maximum(-room, 0) // 2)
+            highest = np.where(room < 0, lowest, highest)
+        voxels = self._centres(case, random)
+        if voxels is None:
+            return np.asarray(random.integers(lowest, highest + 1))
+        centre = np.unravel_index(int(voxels[random.integers(len(voxels))]), shape)
+        return np.asarray(np.clip(np.array(centre) - np.array(self.patch) // 2, lowest, highest))
+
+    def _centres(self, case: dict[str, Any], random: np.random.Generator) -> torch.Tensor | None:
+        """Return the voxels of the part that the crop is centred on; None if it lies anywhere."""
+        is_wanted = ((case["parts"] == INSIDE).any(dim=1) | self._centres_background).tolist()
+        parts: list[torch.Tensor] = [
+            voxels for voxels, wanted in zip(case["indices"], is_wanted, strict=True) if wanted and len(voxels)
+        ]
+        fraction = self._foreground_fraction
+        if fraction is None:
+            fraction = 1 if self._centres_background else len(parts) / (len(parts) + 1)
+        return parts[random.integers(len(parts))] if parts and random.random() < fraction else None
+
+    def _turn(self, spacing: NDArray[np.float64], random: np.random.Generator) -> NDArray[np.float64]:
+        """Return a random rotation and scaling in millimetres, as a matrix for voxel indices."""
+        angles = random.uniform(-self._changes.rotation, self._changes.rotation, 3)
+        zoom = np.full(3, 1 + random.uniform(-self._changes.scaling, self._changes.scaling))
+        flat_axes = np.flatnonzero(np.equal(self.patch, 1))
+        if len(flat_axes) or spacing.max() >= _THICK * spacing.min():
+            normal = int(flat_axes[-1] if len(flat_axes) else spacing.argmax())
+            angles[np.arange(3) != normal] = 0
+            zoom[normal] = 1
+        rotation = Rotation.from_euler("xyz", angles, degrees=True).as_matrix()
+        return np.asarray(np.diag(1 / spacing) @ rotation @ np.diag(zoom * spacing))
+
+
+def window(corner: Sequence[int], patch: Sequence[int]) -> Box:
+    """Return the voxels of a crop that is not turned; they can reach beyond the case."""
+    return tuple(slice(start, start + length) for start, length in zip(corner, patch, strict=True))
+
+
+def source_sizes(draws: Sequence[Draw]) -> list[int]:
+    """Return the voxels of each source."""
+    return [math.prod(shape_of(draw.source)) for draw in draws]
+
+
+def _join(views: Sequence[torch.Tensor]) -> torch.Tensor:
+    """Copy views into one flat tensor. `torch.cat` would need a contiguous copy of each first."""
+    widest = max(views, key=lambda view: view.element_size())
+    joined = widest.new_empty(sum(view.numel() for view in views))
+    for piece, view in zip(torch.split(joined, [view.numel() for view in views]), views, strict=True):
+        piece.view(view.shape).copy_(view)
+    return joined
