@@ -1,7 +1,8 @@
-"""The writer of every CSV file. It keeps text as text when a spreadsheet opens the file."""
+"""Write every CSV file so that a spreadsheet keeps its text as text, and decode what a spreadsheet has saved."""
 
 from __future__ import annotations
 
+import codecs
 import csv
 import io
 import re
@@ -24,6 +25,29 @@ def cell(value: object) -> object:
     if isinstance(value, str) and _CONVERTED.fullmatch(value) and not _SHOWN_UNCHANGED.fullmatch(value):
         return f"'{value}"
     return value
+
+
+def plain_cell(text: str) -> str:
+    """Return a cell without surrounding or invisible spaces, and without the apostrophe or ="..." that keep it text."""
+    text = text.replace("\N{ZERO WIDTH SPACE}", "").replace("\N{ZERO WIDTH NO-BREAK SPACE}", "").strip()
+    formula = re.fullmatch(r'="(.*)"', text)
+    return (formula[1] if formula else text.removeprefix("'")).strip()
+
+
+def decode_text(content: bytes) -> str:
+    """Decode UTF-16 with a byte order mark, UTF-8, or else the Western encoding of Windows.
+
+    Raises:
+        UnicodeDecodeError: it is none of them.
+    """
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16")
+    if (position := content.find(b"\0")) >= 0:
+        raise UnicodeDecodeError("utf-8", content, position, position + 1, "binary")
+    try:
+        return content.decode("utf-8-sig")
+    except UnicodeError:
+        return content.decode("cp1252")
 
 
 def csv_text(rows: Iterable[Iterable[object]]) -> str:

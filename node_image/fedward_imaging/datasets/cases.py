@@ -52,6 +52,9 @@ class Case:
         patient: if the data set declares it.
         side: "training", "validation", "test" or "" for left out, if the data set declares it.
         fault: the reason and detail why the files do not make a case.
+        classes: for classification, its class of each target for which that is known.
+        lines: those of its rows in the table of labels.
+        aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
     """
 
     name: str
@@ -61,6 +64,9 @@ class Case:
     patient: str | None = None
     side: str | None = None
     fault: tuple[Reason, str] | None = None
+    classes: Mapping[str, str] = field(default_factory=dict)
+    lines: tuple[int, ...] = ()
+    aliases: tuple[str, ...] = ()
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -90,7 +96,7 @@ class Folder:
     """What was found in a data set's folder.
 
     Attributes:
-        format: as in `data.format`, or "masks".
+        format: as in `data.format`, or "masks"; for classification "table" or "folders".
         cases: sorted by name.
         channels: those that a complete case has.
         labels: what the values in the label maps mean. For a scan in memory, use its `legend`.
@@ -105,6 +111,9 @@ class Folder:
         notices: warnings about its files and declarations.
         named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
         declares_order: dataset.json gives the painting order.
+        targets: what is classified; none if the cases are to be segmented.
+        declared_targets: those that dataset.json lists.
+        table: its table of labels, if that was read.
     """
 
     format: str
@@ -122,6 +131,13 @@ class Folder:
     notices: tuple[Notice, ...] = ()
     named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
     declares_order: bool = False
+    targets: tuple[str, ...] = ()
+    declared_targets: tuple[str, ...] = ()
+    table: Path | None = None
+
+    def is_unclassified(self, case: Case) -> bool:
+        """Return whether a case is left out because none of its classes is known, which is no fault."""
+        return bool(self.targets) and not case.classes
 
 
 @dataclass(frozen=True, slots=True)

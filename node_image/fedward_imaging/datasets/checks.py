@@ -13,7 +13,8 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.label_maps import read_label_map
-from fedward_imaging.datasets.scans import Scan, with_images
+from fedward_imaging.datasets.scans import Scan, read_case, with_images
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -30,6 +31,8 @@ def check(
     """
     with ThreadPoolExecutor(threads) as readers:
         found = list(readers.map(lambda case: _check_case(folder, case, channels, keep), folder.cases))
+    if folder.targets:
+        return _mark_copies(found)
     known = frozenset({0}).union(*folder.labels.values())
     doubt = _doubt(folder, known, [each.values for each in found if each.values is not None])
     for index, each in enumerate(found):
@@ -54,12 +57,17 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
 def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
     values = None
     try:
-        label_map = read_label_map(case, folder.labels, folder.undrawn)
-        values = label_map.present
-        scan = with_images(label_map, case, channels)
-        del label_map
+        if folder.targets:
+            values = frozenset[int]()
+            scan = read_case(folder, case, channels)
+            label_digest = _digest_of_classes(case)
+        else:
+            label_map = read_label_map(case, folder.labels, folder.undrawn)
+            values = label_map.present
+            scan = with_images(label_map, case, channels)
+            del label_map
+            label_digest = _digest([scan.labels])
         image_digest = _digest(scan.image)
-        label_digest = _digest([scan.labels])
         is_flat = scan.labels.shape[2] == 1
         return Checked(case, values, None, keep(case, scan), scan.findings, image_digest, label_digest, is_flat=is_flat)
     except RefusedError as problem:
@@ -73,6 +81,11 @@ def _digest(arrays: Iterable[NDArray[Any]]) -> str:
         digest.update(repr(array.shape).encode())
         digest.update(array.ravel(order="F").data)
     return digest.hexdigest()
+
+
+def _digest_of_classes(case: Case) -> str:
+    classes = sorted((class_name(target), class_name(name)) for target, name in case.classes.items())
+    return hashlib.sha256(ascii(classes).encode()).hexdigest()
 
 
 def _mark_copies(found: list[Checked[T]]) -> list[Checked[T]]:

@@ -9,7 +9,7 @@ import logging
 import warnings
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Generic
 
@@ -27,6 +27,7 @@ from fedward_imaging.datasets.cases import (
     Volume,
 )
 from fedward_imaging.datasets.checks import check, with_common_dimensions
+from fedward_imaging.datasets.classified import find_any
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.members import check_members, only_read, place_members
 from fedward_imaging.datasets.names import plain_channel
@@ -119,7 +120,21 @@ def load(
     Raises:
         RefusedError: the data set cannot be used, or `data.unreadableCases` is stop and a case cannot be used.
     """
-    folder = find_cases(root, data.format)
+    return load_folder(find_cases(root, data.format), data, seed, prepare, threads, is_external=is_external)
+
+
+def load_folder(
+    folder: Folder,
+    data: Data,
+    seed: int,
+    prepare: Callable[[Folder], Callable[[Case, Scan], T]],
+    threads: int = 1,
+    *,
+    is_external: bool = False,
+) -> Split[T]:
+    """Check and divide the cases that have been found, as `load` does."""
+    root = folder.root
+    assert root is not None
     channels = wanted_channels(data)
     offered = set(folder.channels).union(*(case.images for case in folder.cases))
     if absent := [channel for channel in channels if offered.isdisjoint({channel, plain_channel(channel)})]:
@@ -177,11 +192,13 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
             if layout == "files":
                 files, unopened = walk(root)
                 return Inspection(cases=len(files), complete=len(files), problems=_problems([], unopened))
-            folder = find_cases(root, layout)
+            folder = find_any(root, layout)
             divide(root, folder.cases, Data(dataset="inspected"), 0)  # refuses a split.json that cannot be followed
+            folder = replace(folder, cases=tuple(case for case in folder.cases if not folder.is_unclassified(case)))
             found = with_common_dimensions(check(folder, folder.channels, lambda _, __: None))
     except RefusedError as refused:
-        return Inspection(obstacle=Obstacle(refused.reason.value))
+        is_obstacle = refused.reason.value in tuple(Obstacle)
+        return Inspection(obstacle=Obstacle(refused.reason.value) if is_obstacle else Obstacle.DATASET_FORMAT_UNKNOWN)
     except Exception:  # noqa: BLE001 - its text may name a file
         return Inspection(obstacle=Obstacle.DATASET_UNREADABLE)
     finally:

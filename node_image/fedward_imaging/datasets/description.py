@@ -46,6 +46,7 @@ class Description:
         ending: nnU-Net's `file_ending`.
         patients: by case.
         fold: the cross-validation fold that is held out.
+        targets: the columns of the table of labels that jobs may use, and whose classes may be shared.
     """
 
     folder: Path
@@ -59,6 +60,7 @@ class Description:
     patients: dict[str, str] = field(default_factory=dict)
     patient_pattern: str | None = None
     fold: int | None = None
+    targets: tuple[str, ...] = ()
 
 
 def invalid(detail: str) -> RefusedError:
@@ -102,6 +104,7 @@ def read_description(path: Path) -> Description:
         patients=_patients(document.get("patients", {})),
         patient_pattern=_pattern(document.get("patientPattern")),
         fold=None if fold is None else whole_number(fold, "validationFold"),
+        targets=_targets(document.get("targets")),
     )
 
 
@@ -175,6 +178,12 @@ def _undrawn(declared: Any) -> tuple[str, ...]:
     if not isinstance(declared, list) or not all(isinstance(name, str) for name in declared):
         raise invalid('must give "undrawn" as a list of label names')
     return tuple(declared)
+
+
+def _targets(declared: Any) -> tuple[str, ...]:
+    # Data sets that were only segmented may use the key for something else, so other forms are no error.
+    names = [declared] if isinstance(declared, str) else declared
+    return tuple(name for name in names if isinstance(name, str)) if isinstance(names, list | dict) else ()
 
 
 def _patients(declared: Any) -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -18,15 +19,18 @@ class _RepeatedKeyError(Exception):
     pass
 
 
-def read_text(path: Path, reason: Reason) -> str:
-    """Read a file of at most `MOST_BYTES` in UTF-8, UTF-16 or UTF-32, with or without a byte order mark."""
+def _decode_unicode(content: bytes) -> str:
+    return content.decode(json.detect_encoding(content))
+
+
+def read_text(path: Path, reason: Reason, decode: Callable[[bytes], str] = _decode_unicode) -> str:
+    """Read a file of at most `MOST_BYTES`; by default UTF-8, UTF-16 or UTF-32, with or without a byte order mark."""
     try:
         if not path.is_file():
             raise FileNotFoundError
         if path.stat().st_size > MOST_BYTES:
             raise RefusedError(reason, f"{path.name} is larger than the limit of {MOST_BYTES >> 20} MiB; shorten it")
-        content = path.read_bytes()
-        return content.decode(json.detect_encoding(content))
+        return decode(path.read_bytes())
     except OSError as error:
         detail = f"{path.name} cannot be opened ({type(error).__name__}); make it a readable file"
         raise RefusedError(reason, detail) from error

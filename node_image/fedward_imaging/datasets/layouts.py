@@ -52,7 +52,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     files, unopened = walk(root)
     # Converted data sets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
-    folder = _detect(description, files, wanted)
+    folder = detect_layout(description, files, wanted)
     if folder is None or not folder.cases:
         raise _nothing_found(root, files, wanted)
     class_order = description.class_order if folder.labels == description.labels else ()
@@ -76,7 +76,8 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     return with_sides(folder, description)
 
 
-def _detect(description: Description, files: list[Path], wanted: str) -> Folder | None:
+def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
+    """Return the cases of the first layout that fits the files, before patients and sides are set."""
     listed = None if wanted in RELEASES else find_listed(description, files)
     if listed or wanted in LISTED_FORMATS:
         return listed
@@ -89,7 +90,7 @@ def _detect(description: Description, files: list[Path], wanted: str) -> Folder 
 
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
     description = find_description(root, files)
-    other = _detect(description, files, "auto")
+    other = detect_layout(description, files, "auto")
     if other is not None and other.cases:
         detail = f"data.format is {wanted}, but the folder is laid out as {other.format}; set it to auto"
     elif description.folder / DESCRIPTION in files and not description.channels:
@@ -98,7 +99,7 @@ def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
         detail = (
             f"no case found among {count_kinds(files)}; expected a dataset.json with imagesTr and labelsTr (Decathlon, "
             "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, or CASE-t1c.nii.gz, "
-            "... (BraTS). For DICOM, run `fedward data import` first. "
+            "... (BraTS). To classify, name a target. For DICOM, run `fedward data import` first. "
             "For a program that reads its own data, set format: files"
         )
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)

@@ -34,6 +34,9 @@ def check_members(
             "after the job began; restore the data, or start a new job"
         )
         raise RefusedError(Reason.DATASET_EMPTY, detail)
+    wanted = [each and not folder.is_unclassified(case) for case, each in zip(folder.cases, wanted, strict=True)]
+    if not any(wanted):
+        raise RefusedError(Reason.DATASET_EMPTY, "no case of the job has a class; restore the labels, or add some")
     checked = iter(check(replace(folder, cases=tuple(compress(folder.cases, wanted)))))
     return [
         next(checked) if is_wanted else Checked(case, problem=_NOT_READ)
@@ -64,5 +67,5 @@ def place_members(
 
 
 def _candidate(case: Case, patient: str) -> Candidate:
-    aliases = (case.patient or "", *(path.name for path in case.files))
+    aliases = (case.patient or "", *case.aliases, *(path.name for path in case.files))
     return Candidate(case.name, patient, "unused", aliases=aliases)

@@ -54,7 +54,8 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
         'If it is drawn wherever it occurs, remove it from "undrawn".',
     )
     notices += _copy_notices(checked)
-    notices += patient_notices([each.case for each in checked if each.copy_of is None], data.patient_pattern)
+    distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
+    notices += patient_notices(distinct, data.patient_pattern)
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices

@@ -72,6 +72,17 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     return replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
 
 
+def with_common_patients(cases: Sequence[Case], before: Sequence[Case]) -> list[Case]:
+    """Keep together the cases that had one patient before a table named theirs."""
+    earlier = {case.files: case.patient for case in before}
+    named = [case for case in cases if case.patient]
+    joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.files) for case in named]))
+    return [
+        replace(case, patient=next(joined), aliases=(*case.aliases, case.patient)) if case.patient else case
+        for case in cases
+    ]
+
+
 def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
     """Warn about cases that a declaration misses or, without any, whose names look like visits of one patient."""
     if pattern or any(case.patient for case in cases):

@@ -51,11 +51,15 @@ class Images:
 
 
 def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
-    """Read a case's images and labels.
+    """Read a case's images and labels. For classification, the label map is empty.
 
     Raises:
         RefusedError: LABEL_MISSING, LABEL_CONVENTION, MODALITY_MISSING, CASE_UNREADABLE, AFFINE_MISMATCH.
     """
+    if folder.targets:
+        images = read_images(case, channels)
+        labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
+        return Scan(images.image, labels, images.affine, findings=images.findings)
     return with_images(read_label_map(case, folder.labels, folder.undrawn), case, channels)
 
 

@@ -28,6 +28,11 @@ _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
+def side_named(name: str) -> str | None:
+    """Return the side that a cell or a folder is named after, such as "Train" or "val"."""
+    return (_TABLE_SIDES | _LIST_SIDES).get(name.lower())
+
+
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
     """Set the sides that a folder's split.json gives, if it has one."""
     if not os.path.lexists(folder / SPLIT):

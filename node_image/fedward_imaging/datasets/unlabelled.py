@@ -15,7 +15,7 @@ from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.description import DESCRIPTION, read_description
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
 from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
-from fedward_imaging.datasets.names import plain_channel, stem_of
+from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.scans import Images, read_images
 from fedward_imaging.io.formats import ending_of, same_format
 from fedward_protocol.datasets.channels import channel_name
@@ -43,9 +43,52 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     Raises:
         RefusedError: DATASET_EMPTY if an input is missing or has no image.
     """
+    found = _scans(_image_files(inputs), channels)
+    if len(inputs) == 1 and inputs[0].is_file():
+        # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
+        found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
+    return with_distinct_names(found)
+
+
+def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
+    """Group image files into scans with distinct names, as `find_scans` does."""
+    return with_distinct_names(_scans(_without_unpacked(files), channels))
+
+
+def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the images among a folder's files, without the labels."""
+    images = []
+    for path in files:
+        folders = map(str.lower, path.relative_to(folder).parts[:-1])
+        if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
+            images.append(path)
+    return images
+
+
+def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[str, ...]:
+    """Return the channels that the names of most scans' files give, or else one channel "image".
+
+    Args:
+        files: the images of a data set that declares no channels.
+        listed: the cells of its table. If they name CASE_0001, such numbers count scans and not channels.
+    """
+    keys = defaultdict(set)
+    for path in files:
+        scan, key = _split_name(path, ())
+        keys[scan].add(key)
+    usual, count = Counter(map(frozenset, keys.values())).most_common(1)[0]
+    if 2 * count > len(keys) and all(isinstance(key, str) for key in usual):
+        return tuple(name for name in _MODALITIES if name in usual)
+    lists_numbers = any(stem_of(cell).endswith("_0001") for cell in listed)
+    if 2 * count > len(keys) > 1 and usual == set(range(len(usual))) and not lists_numbers:
+        return distinct_channels(["image"] * len(usual))
+    return ("image",)
+
+
+def _scans(files: Sequence[Path], channels: Sequence[str]) -> list[tuple[Path, Case]]:
     channels = list(map(plain_channel, channels))
     groups: dict[Path, list[_Part]] = defaultdict(list)
-    for path in _image_files(inputs):
+    for path in files:
         scan, channel = _split_name(path, channels)
         groups[scan].append((channel, path))
     numbering = cache(partial(_numbering, channels=channels))
@@ -53,10 +96,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     for scan, parts in groups.items():
         first_file = parts[0][1]
         found += _cases(scan, parts, channels, numbering(first_file.parent))
-    if len(inputs) == 1 and inputs[0].is_file():
-        # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
-        found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
-    return with_distinct_names(found)
+    return found
 
 
 def _image_files(inputs: Sequence[Path]) -> list[Path]:
@@ -68,7 +108,10 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
             found += _images_in(given.resolve())
         else:
             found.append(given.parent.resolve() / given.name)
-    found = list(dict.fromkeys(found))
+    return _without_unpacked(list(dict.fromkeys(found)))
+
+
+def _without_unpacked(found: Sequence[Path]) -> list[Path]:
     unpacked = {
         path
         for first, *others in versions(found)
@@ -80,11 +123,7 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
 
 def _images_in(folder: Path) -> list[Path]:
     files, _ = walk(folder)
-    images = []
-    for path in files:
-        folders = map(str.lower, path.relative_to(folder).parts[:-1])
-        if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
-            images.append(path)
+    images = scan_files(folder, files)
     if not images:
         detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
         raise RefusedError(Reason.DATASET_EMPTY, detail)

@@ -33,8 +33,9 @@ def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str],
     if not cases:
         return []
     notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
-    notices += _labels(folder, targets, cases)
-    notices += _spacing(cases)
+    if not folder.targets:
+        notices += _labels(folder, targets, cases)
+        notices += _spacing(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
         notices += _size(cases)
         notices += _sides(list(folder.label_values), cases)

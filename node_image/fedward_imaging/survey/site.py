@@ -14,13 +14,16 @@ from pydantic import ValidationError
 from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.checks import with_common_dimensions
+from fedward_imaging.datasets.classified import find_any, find_classified
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
 from fedward_imaging.datasets.members import check_members, only_read
 from fedward_imaging.datasets.notices import Notice, notices_of
+from fedward_imaging.survey.classes import class_notices, classes_beside_masks, count_classes, shareable_targets
 from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
+from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
@@ -76,6 +79,8 @@ def survey(
     seed: int = 0,
     threads: int = 1,
     min_cases: int = 0,
+    targets: Wanted | None = None,
+    any_task: bool = False,
     progress: Callable[[int], None] | None = None,
 ) -> Survey:
     """Read every case once, unless its patient has opted out.
@@ -89,6 +94,9 @@ def survey(
         seed: of the split.
         threads: number of cases read at a time; the result does not depend on it.
         min_cases: no value in the statistics is taken over fewer patients; 0 if they stay at the site.
+        targets: survey for the classification of these, and not for segmentation.
+        any_task: without `targets`, survey a folder that has no masks for classification, and also count the classes
+            of one that has.
         progress: called with the number of all cases after each one that was measured.
 
     Raises:
@@ -100,13 +108,13 @@ def survey(
         files, unopened = walk(root)
         problems = problems_of([], unopened)
         return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
-    folder = find_cases(root, layout)
+    folder = find_folder(root, layout, targets, any_task=any_task)
     channels = _channels(folder, data)
-    targets = _targets(folder, data)
+    labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
 
     def keep(_: Case, scan: Scan) -> Measurement:
-        measurement = measure(scan, list(folder.label_values), targets, quantiles)
+        measurement = measure(scan, list(folder.label_values), labels, quantiles)
         if progress:
             progress(len(folder.cases))
         return measurement
@@ -118,14 +126,20 @@ def survey(
     )
     sides = split_cases(folder, checked, data, seed)
     patients = case_patients(folder, data, checked)
-    cases = [
-        MeasuredCase(each.case.name, patient, each.kept)
+    used = [
+        (each.case, patient, each.kept)
         for each, patient, side in zip(checked, patients, sides, strict=True)
         if side and side != TEST and each.kept is not None
     ]
-    notices = [*notices_of(folder, checked, data), *implausible(folder, channels, targets, cases)]
+    cases = [MeasuredCase(case.name, patient, measurement) for case, patient, measurement in used]
+    members = [(case, patient) for case, patient, _ in used]
+    notices = [*notices_of(folder, checked, data), *implausible(folder, channels, labels, cases)]
+    counted = shareable_targets(folder) if min_cases and not targets else folder.targets
+    notices += class_notices(counted, members, min_cases)
+    if any_task and not folder.targets:
+        counted, members = classes_beside_masks(root, layout, members, min_cases)
     try:
-        statistics = summarise(folder, channels, cases, min_cases)
+        statistics = summarise(folder, channels, cases, min_cases, count_classes(counted, members, min_cases))
     except ValidationError as error:
         statistics = None
         notices.append(_beyond_limits(error, len(cases)))
@@ -144,6 +158,13 @@ def survey(
     patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
     small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
     return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups)
+
+
+def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bool) -> Folder:
+    """Find the cases that `survey` reads."""
+    if targets:
+        return find_classified(root, targets, layout)
+    return find_any(root, layout) if any_task else find_cases(root, layout)
 
 
 def _small_groups(
@@ -172,8 +193,7 @@ def _channels(folder: Folder, data: Data) -> tuple[str, ...]:
     return tuple(channel for channel in offered if channel in wanted)
 
 
-def _targets(folder: Folder, data: Data) -> list[str]:
-    """Return the labels that are to be learnt."""
+def _labels_to_learn(folder: Folder, data: Data) -> list[str]:
     regions = data.regions or (BRATS_REGIONS if folder.labels in RELEASES.values() else {})
     wanted = {label_name(name) for names in regions.values() for name in names}
     return [name for name in folder.label_values if not wanted or label_name(name) in wanted]

@@ -13,7 +13,7 @@ from fedward_imaging.datasets.layouts import Folder, is_ct
 from fedward_imaging.datasets.regions import share_values
 from fedward_imaging.survey.measurements import Measurement
 from fedward_protocol.datasets.small_groups import is_small_group
-from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
+from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
 
 _DIGITS = 3
 _SIMILAR_SIZE = 2.5
@@ -32,7 +32,11 @@ class MeasuredCase:
 
 
 def summarise(
-    folder: Folder, channels: Sequence[str], cases: Sequence[MeasuredCase], min_cases: int = 0
+    folder: Folder,
+    channels: Sequence[str],
+    cases: Sequence[MeasuredCase],
+    min_cases: int = 0,
+    targets: Sequence[TargetStatistics] = (),
 ) -> Statistics | None:
     """Return rounded aggregates, none of them over fewer than `min_cases` patients; None if there are fewer.
 
@@ -41,6 +45,7 @@ def summarise(
         channels: those that were measured.
         cases: all 2D or all 3D.
         min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
+        targets: the counts of classes.
 
     Raises:
         ValidationError: channels or labels are too many for a job, or their names too long.
@@ -71,6 +76,7 @@ def summarise(
         labels=tuple(label for label in labels if _may_be_named(folder, label.name, cases, min_holders)),
         overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),
+        targets=tuple(targets),
     )
 
 

@@ -17,7 +17,7 @@ def write_report(data: Path, layout: str, out: Path) -> Inspection:
     if MIN_CASES_VARIABLE not in os.environ or layout == "files":
         return _write_counts(data, layout, out)
     try:
-        found = survey(data, layout=layout, min_cases=max(int(os.environ[MIN_CASES_VARIABLE]), 1))
+        found = survey(data, layout=layout, min_cases=max(int(os.environ[MIN_CASES_VARIABLE]), 1), any_task=True)
     except RefusedError:
         return _write_counts(data, layout, out)  # with the obstacle
     warnings: Counter[str] = Counter()

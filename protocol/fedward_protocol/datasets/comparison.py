@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
@@ -16,6 +18,10 @@ SPACING_RATIO = 1.5
 """Spacings that differ by more than this factor along an axis show anatomy at different scales."""
 _CONTRAST = 150.0
 """Hounsfield units by which a contrast agent may shift the mean of an organ."""
+_ODDS_RATIO = 3.0
+"""Between the shares of a class at two sites, such as 25 % and 50 %, from which they differ strongly."""
+_STANDARD_ERRORS = 3.0
+"""By which the logarithm of that ratio must exceed 0, so that chance at small sites gives no warning."""
 
 _Sites = Mapping[str, Statistics]
 _Labels = list[dict[str, LabelStatistics]]
@@ -36,11 +42,19 @@ class Difference:
     remedy: str
 
 
-def compare_sites(statistics: Mapping[str, Statistics]) -> list[Difference]:
-    """Compare dimensions, spacing, channels, intensities and labels. The order of the sites has no effect."""
+def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str] = ()) -> list[Difference]:
+    """Compare dimensions, spacing, channels, intensities and labels. The order of the sites has no effect.
+
+    With `targets`, or if the sites have classes and no labels to segment, classes are compared instead of labels.
+    """
     sites = dict(sorted(statistics.items()))
     if len(sites) < 2:
         return []
+    if not targets and not any(each.labels for each in sites.values()):
+        targets = {class_name(target.name): target.name for each in sites.values() for target in each.targets}.values()
+    if targets:
+        dimensions = [each for each in _grids(sites) if each.code != NoticeCode.SPACING_DIFFERS]
+        return [*dimensions, *_channels(sites), *(each for target in targets for each in _classes(sites, target))]
     by_name: dict[str, dict[str, LabelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
         for label in each.labels:
@@ -179,3 +193,34 @@ def _overlap(sites: _Sites) -> Iterator[Difference]:
     if len(set(kinds.values())) > 1:
         remedy = "Check that the sites agree on whether an organ includes the labels inside it, such as its tumour."
         yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
+
+
+def _classes(sites: _Sites, target: str) -> Iterator[Difference]:
+    found = {site: own.classes if (own := statistics.target(target)) else () for site, statistics in sites.items()}
+    names = {class_name(each.name): each.name for classes in found.values() for each in classes}
+    counts = {site: {class_name(each.name): each.cases for each in classes} for site, classes in found.items()}
+    if lacking := tuple(site for site in sites if counts[site].keys() != names.keys()):
+        held = {site: listed((names[key] for key in keys), separator=" + ") or "none" for site, keys in counts.items()}
+        message = f'the classes of "{target}" are {_by_site(held)}'
+        remedy = "A site may lack a class. If two names mean the same, use one of them at every site."
+        yield Difference(NoticeCode.CLASSES_DIFFER, lacking, message, remedy)
+    totals = {site: sum(filter(None, each.values())) for site, each in counts.items() if None not in each.values()}
+    # Of two classes, each has the other's share.
+    for key in sorted(names)[1:] if len(names) == 2 else sorted(names):
+        shares = {site: (counts[site][key] or 0, total) for site, total in totals.items() if counts[site].get(key)}
+        if any(_differ_strongly(first, second) for first in shares.values() for second in shares.values()):
+            percentages = {site: f"{100 * cases / total:.0f} %" for site, (cases, total) in shares.items()}
+            message = f'the share of {names[key]} in "{target}" is {_by_site(percentages)}'
+            remedy = (
+                "Check that the sites define the classes alike. A model can learn to recognise the site instead, "
+                "so judge it by the scores of each site."
+            )
+            yield Difference(NoticeCode.CLASS_SHARES_DIFFER, tuple(shares), message, remedy)
+
+
+def _differ_strongly(first: tuple[int, int], second: tuple[int, int]) -> bool:
+    """Compare two shares, each as cases and total, by their odds ratio with Haldane's correction and Woolf's error."""
+    cells = [count + 0.5 for cases, total in (first, second) for count in (cases, total - cases)]
+    log_ratio = math.log(cells[0] / cells[1]) - math.log(cells[2] / cells[3])
+    error = math.sqrt(sum(1 / cell for cell in cells))
+    return log_ratio > max(math.log(_ODDS_RATIO), _STANDARD_ERRORS * error)

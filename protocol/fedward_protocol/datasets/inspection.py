@@ -61,7 +61,7 @@ class Inspection(BaseModel):
 
     Attributes:
         cases: found in the folder; with `format: files`, the number of files.
-        labelled: those with a label map that can be read.
+        labelled: those with a label map that can be read, or with a class.
         complete: those that can be trained on.
         problems: number of cases by the first problem of each.
         obstacle: why nothing was counted.
@@ -155,6 +155,8 @@ def pack_statistics(statistics: Statistics) -> str:
     # Columns compress better than rows.
     columns = {name: [getattr(label, name) for label in statistics.labels] for name in LabelStatistics.model_fields}
     document = statistics.model_dump(mode="json") | {"labels": {name: columns.pop(name) for name in _FIRST_COLUMNS}}
+    if "targets" in document:
+        columns["targets"] = document.pop("targets")
     texts = [json.dumps(each, separators=(",", ":"), ensure_ascii=False) for each in (document, columns)]
     return base64.b85encode(b"".join(zlib.compress(text.encode(), level=9) for text in texts)).decode()
 
@@ -167,6 +169,8 @@ def unpack_statistics(packed: str) -> Statistics | None:
         columns = {name: later[name] for name in LabelStatistics.model_fields if name in later}
         columns |= dict(document["labels"])
         document["labels"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
+        if "targets" in later:
+            document["targets"] = later["targets"]
         return Statistics.model_validate(document)
     except (ValueError, TypeError, KeyError, RecursionError, zlib.error):
         return None

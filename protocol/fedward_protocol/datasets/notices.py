@@ -19,6 +19,9 @@ class NoticeCode(StrEnum):
     SPACING_IMPLAUSIBLE = "SpacingImplausible"
     STATISTICS_UNAVAILABLE = "StatisticsUnavailable"
     LABEL_NAME_WITHHELD = "LabelNameWithheld"
+    CLASS_TINY = "ClassTiny"
+    CLASS_UNKNOWN = "ClassUnknown"
+    CLASS_NOT_IN_JOB = "ClassNotInJob"
 
     # Found by comparing sites.
     DIMENSIONS_DIFFER = "DimensionsDiffer"
@@ -29,6 +32,8 @@ class NoticeCode(StrEnum):
     LABEL_VALUES_DIFFER = "LabelValuesDiffer"
     LABEL_USE_DIFFERS = "LabelUseDiffers"
     OVERLAP_DIFFERS = "OverlapDiffers"
+    CLASSES_DIFFER = "ClassesDiffer"
+    CLASS_SHARES_DIFFER = "ClassSharesDiffer"
     VALUES_FILLED = "ValuesFilled"
     """Images hold NaN or infinity, which were replaced."""
     FILES_UNUSED = "FilesUnused"

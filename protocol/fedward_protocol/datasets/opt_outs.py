@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -10,6 +9,7 @@ from pathlib import Path
 
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.spreadsheets import decode_text
 
 FILE = "opt-out.txt"
 _FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*", re.IGNORECASE)
@@ -52,7 +52,7 @@ def read_opt_outs(root: Path) -> OptOuts:
     """
     try:
         paths = sorted(path for path in root.iterdir() if path.name.lower().startswith("opt")) if root.is_dir() else []
-        texts = [_decode(path.read_bytes()) for path in paths if _FILE_NAMES.fullmatch(path.name)]
+        texts = [decode_text(path.read_bytes()) for path in paths if _FILE_NAMES.fullmatch(path.name)]
     except OSError as error:
         detail = f"{FILE} or its folder cannot be read ({error.strerror}); give it the permissions of the scans"
         raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
@@ -63,17 +63,6 @@ def read_opt_outs(root: Path) -> OptOuts:
         raise RefusedError(Reason.DATASET_UNREADABLE, detail)
     lines = tuple(names for text in texts for line in text.splitlines() if (names := _names_in(line)))
     return OptOuts(lines, frozenset(caseless(name) for line in lines for name in line))
-
-
-def _decode(content: bytes) -> str:
-    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return content.decode("utf-16")
-    if b"\0" in content:
-        raise UnicodeError("binary")
-    try:
-        return content.decode("utf-8-sig")
-    except UnicodeError:
-        return content.decode("cp1252")
 
 
 def _names_in(line: str) -> frozenset[str]:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS, class_name
 from fedward_protocol.plan import MOST_REGIONS, Axis, Frozen
 from fedward_protocol.plan.base import is_unset
 
@@ -40,6 +41,20 @@ class LabelStatistics(Frozen):
     )
 
 
+class ClassStatistics(Frozen):
+    """One class of a target."""
+
+    name: str = Field(max_length=LONGEST_NAME, description="Name in the data set")
+    cases: Count | None = Field(None, description="Cases that have it; left out if that would reveal a small group")
+
+
+class TargetStatistics(Frozen):
+    """One column of a table of labels, or the folders of classes."""
+
+    name: str = Field(max_length=LONGEST_NAME, description="Name in the data set")
+    classes: tuple[ClassStatistics, ...] = Field(max_length=MOST_CLASSES, description="Those that enough patients have")
+
+
 class Statistics(Frozen):
     """The summary of a data set from which a job is configured."""
 
@@ -59,3 +74,10 @@ class Statistics(Frozen):
     sided_axes: tuple[Axis, ...] = Field(
         (), max_length=3, description="Axes along which two labels of similar size keep their order, as kidneys do"
     )
+    targets: tuple[TargetStatistics, ...] = Field(
+        (), max_length=MOST_TARGETS, exclude_if=lambda targets: not targets, description="What can be classified"
+    )
+
+    def target(self, name: str) -> TargetStatistics | None:
+        """Return a target by any spelling of its name."""
+        return next((target for target in self.targets if class_name(target.name) == class_name(name)), None)

@@ -1162,6 +1162,41 @@ spec:
                                 type: integer
                                 minimum: 0
                                 maximum: 2
+                            targets:
+                              type: array
+                              description: What can be classified
+                              default: []
+                              maxItems: 32
+                              items:
+                                type: object
+                                description: One column of a table of labels, or the folders of classes.
+                                required:
+                                - name
+                                - classes
+                                properties:
+                                  name:
+                                    type: string
+                                    description: Name in the data set
+                                    maxLength: 64
+                                  classes:
+                                    type: array
+                                    description: Those that enough patients have
+                                    maxItems: 64
+                                    items:
+                                      type: object
+                                      description: One class of a target.
+                                      required:
+                                      - name
+                                      properties:
+                                        name:
+                                          type: string
+                                          description: Name in the data set
+                                          maxLength: 64
+                                        cases:
+                                          type: integer
+                                          description: Cases that have it; left out if that would reveal a small group
+                                          minimum: 0
+                                          maximum: 10000000
                     inspectedAt:
                       type: string
                       description: Time of the last inspection

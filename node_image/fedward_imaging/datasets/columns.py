@@ -1,0 +1,94 @@
+"""Recognise what the columns of a table of labels hold, and read their cells."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from fedward_imaging.datasets.tables import Row, Table
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
+
+_NUMBER = "(id|uid|no|nr|num|number|nummer|code)"
+FILE = re.compile(r"(image|img|scan|picture|volume)s?(file)?(path|name|id|index)?|file(name|path)?|path")
+CASE = re.compile(rf"case(name|{_NUMBER})?")
+UNSPECIFIC = re.compile("name|id")
+PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){_NUMBER}?|pid|mrn")
+ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
+SPLIT = re.compile("split")
+_ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
+
+_UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
+"""What people, R, pandas, databases and spreadsheets write for a missing value."""
+_ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
+
+
+def has_role(name: str, role: re.Pattern[str]) -> bool:
+    """Return whether a column's name stands for a role: "Patient-ID" and "patient_id" both name the patient."""
+    return role.fullmatch(re.sub(r"[\W_]+", "", class_name(name))) is not None
+
+
+def is_key(name: str) -> bool:
+    """Return whether a column's name stands for cases, patients or the split, and so for no target."""
+    return any(has_role(name, role) for role in _ROLES)
+
+
+def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:
+    """Return the positions of the columns that are named for a role."""
+    return [index for index, name in enumerate(table.columns) if has_role(name, role)]
+
+
+def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
+    """Return the one column among those found, if there is any.
+
+    Raises:
+        RefusedError: several have different cells.
+    """
+    if len({tuple(row.cells[index] for row in table.rows) for index in found}) > 1:
+        positions = " and ".join(str(index + 1) for index in found)
+        raise table.invalid(f"names {what} in the columns {positions} of line {table.header.line}; keep one of them")
+    return found[0] if found else None
+
+
+def target_column(table: Table, target: str) -> int:
+    """Return the position of a target's column.
+
+    Raises:
+        RefusedError: there is none, or it holds no classes.
+    """
+    found = [index for index, name in enumerate(table.columns) if class_name(name) == class_name(target)]
+    column = only_column(table, found, f'"{target}"')
+    if column is None:
+        detail = f'has no column "{target}" in line {table.header.line}'
+        raise table.invalid(f"{detail}; give the column that name at every site")
+    if is_key(target):
+        raise table.invalid(f'names cases, patients or the split in its column "{target}"; choose a column of classes')
+    return column
+
+
+def class_in(cell: str) -> str | None:
+    """Return the class in a cell, or None if it is unknown."""
+    return written_class(cell) if cell and not _UNKNOWN.fullmatch(cell) else None
+
+
+def why_no_classes(table: Table, column: int) -> str | None:
+    """Return why a column cannot be a target whose classes are taken from it, if so."""
+    classes = {row.line: name for row in table.rows if (name := class_in(row.cells[column]))}
+    if line := next((line for line, name in classes.items() if len(name) > LONGEST_NAME), None):
+        return f"has more than {LONGEST_NAME} characters in line {line}"
+    if (count := len(set(map(class_name, classes.values())))) > MOST_CLASSES:
+        return f"has {count} different values, and a target has at most {MOST_CLASSES} classes"
+    return None
+
+
+def identifier_in(table: Table, row: Row, column: int) -> str:
+    """Return the name of a case or a patient, without the decimals that a spreadsheet adds to a number.
+
+    Raises:
+        RefusedError: a spreadsheet has rounded it.
+    """
+    cell = row.cells[column]
+    if _ROUNDED.fullmatch(cell):
+        detail = f"has a name in line {row.line} that a spreadsheet has rounded to a number such as 1.2E+11"
+        raise table.invalid(f"{detail}; format column {column + 1} as text, and fill it again")
+    whole = re.fullmatch(r"(\d+)[.,]0+", cell)
+    return whole[1] if whole else cell

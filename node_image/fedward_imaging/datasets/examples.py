@@ -1,0 +1,82 @@
+"""Load a data set for classification, through the same checks, cohort and split as one for segmentation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Generic
+
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, T
+from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.dataset import Split, load_folder
+from fedward_imaging.datasets.scans import Scan
+from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.plan import Data
+
+
+@dataclass(frozen=True, slots=True)
+class Example(Generic[T]):
+    """A usable case.
+
+    Attributes:
+        classes: for each target, the position of the case's class among the target's; None where it is unknown.
+        kept: what was made of its scan.
+    """
+
+    case: Case
+    patient: str
+    classes: tuple[int | None, ...]
+    kept: T
+
+
+def load_examples(
+    root: Path,
+    data: Data,
+    targets: Wanted,
+    seed: int,
+    prepare: Callable[[Case, Scan], T],
+    threads: int = 1,
+    *,
+    is_external: bool = False,
+) -> Split[Example[T]]:
+    """Find, check and divide the cases that have a class of at least one target.
+
+    Args:
+        root: the data set's folder.
+        data: the job's section.
+        targets: the job's, each with its classes.
+        seed: of the split.
+        prepare: makes of each scan what is kept. The scan's `labels` are zero.
+        threads: number of cases read at a time.
+        is_external: make every usable case a test case.
+
+    Raises:
+        RefusedError: as `dataset.load`.
+    """
+
+    def keep(case: Case, scan: Scan) -> tuple[Case, T]:
+        return case, prepare(case, scan)
+
+    def examples(prepared: Sequence[tuple[Case, T]], patients: Sequence[str]) -> list[Example[T]]:
+        pairs = zip(prepared, patients, strict=True)
+        return [Example(case, patient, _positions(case, targets), kept) for (case, kept), patient in pairs]
+
+    folder = find_classified(root, targets, data.format)
+    split = load_folder(folder, data, seed, lambda _: keep, threads, is_external=is_external)
+    patients = {side: [patient for _, patient in split.names.get(side, [])] for side in (VALIDATION, TEST)}
+    return Split(
+        training=examples(split.training, split.patients),
+        validation=examples(split.validation, patients[VALIDATION]),
+        test=examples(split.test, patients[TEST]),
+        skipped=split.skipped,
+        patients=split.patients,
+        notices=split.notices,
+        names=split.names,
+    )
+
+
+def _positions(case: Case, targets: Wanted) -> tuple[int | None, ...]:
+    return tuple(
+        classes.index(case.classes[target]) if target in case.classes else None for target, classes in targets.items()
+    )

@@ -1,0 +1,118 @@
+"""Count a site's classes, and decide which of them may be named outside it."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.label_table import has_table
+from fedward_imaging.datasets.patients import with_common_patients
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.statistics import ClassStatistics, TargetStatistics
+from fedward_protocol.reasons import RefusedError
+
+_PLAIN_TARGETS = re.compile("label|class|target|category|diagnosis|finding|grade|stage|subtype")
+_FEWEST_PATIENTS = 10
+"""With fewer, validation has two patients of a class at most."""
+
+Members = Sequence[tuple[Case, str]]
+"""Cases with their patients."""
+
+
+def shareable_targets(folder: Folder) -> tuple[str, ...]:
+    """Return the targets whose classes may leave the site although no job has named them.
+
+    Values cannot show that they are no identifiers: a name is repeated like a class if a patient has many pictures,
+    and a folder for each patient looks like one for each class. So only dataset.json or the column's name decides.
+    """
+    if folder.declared_targets:
+        return folder.targets
+    return tuple(name for name in folder.targets if folder.table and _PLAIN_TARGETS.fullmatch(class_name(name)))
+
+
+def classes_beside_masks(
+    root: Path, layout: str, members: Members, min_cases: int
+) -> tuple[tuple[str, ...], list[tuple[Case, str]]]:
+    """Return the targets of a folder that is surveyed for segmentation, and its cases with their classes."""
+    try:
+        folder = find_classified(root, None, layout) if has_table(walk(root)[0]) else None
+    except RefusedError:
+        folder = None  # the table may serve another purpose, such as naming the values of the masks
+    if folder is None:
+        return (), []
+    # The table may join cases that count as different patients for segmentation, and the reverse.
+    joined = with_common_patients(
+        [replace(case, patient=case.patient or case.name) for case in folder.cases],
+        [replace(case, label=None, masks={}, patient=patient) for case, patient in members],
+    )
+    by_name = {case.name: (case, case.patient or case.name) for case in joined}
+    classified = [by_name.get(case.name, (case, patient)) for case, patient in members]
+    return shareable_targets(folder) if min_cases else folder.targets, classified
+
+
+def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> tuple[TargetStatistics, ...]:
+    """Count the cases of each class.
+
+    Args:
+        targets: those to count.
+        members: all cases of the statistics, whose number leaves the site too.
+        min_cases: the smallest number of patients behind a value; 0 if the statistics stay at the site.
+    """
+    return tuple(_target(name, members, min_cases) for name in targets)
+
+
+def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> Iterator[Notice]:
+    """Warn of tiny classes. With `min_cases`, the warnings may leave the site, and name only what the statistics do."""
+    for target in targets:
+        groups = _by_class(target, members)
+        withheld = [name for name, group in groups.items() if not _may_be_named(group, min_cases)]
+        tiny = [name for name, group in groups.items() if _patients(group) < _FEWEST_PATIENTS and name not in withheld]
+        yield from notice_about(
+            [case.name for name in tiny for case, _ in groups[name]],
+            NoticeCode.CLASS_TINY,
+            f'classes of "{target}" have fewer than {_FEWEST_PATIENTS} patients: {listed(tiny)}',
+            "Check their spelling. Unless other sites have more, join them with another class, or empty their cells.",
+        )
+        yield from notice_about(
+            [case.name for name in withheld for case, _ in groups[name]],
+            NoticeCode.LABEL_NAME_WITHHELD,
+            f'classes of "{target}" have too few patients to be named outside the site',
+            "Check their spelling. A job uses them only if another site has them too, or data.targets names them.",
+        )
+
+
+def _by_class(target: str, members: Members) -> dict[str, list[tuple[Case, str]]]:
+    groups = defaultdict(list)
+    for case, patient in members:
+        if target in case.classes:
+            groups[case.classes[target]].append((case, patient))
+    return {name: groups[name] for name in sorted(groups, key=class_name)}
+
+
+def _patients(members: Members) -> int:
+    return len({patient for _, patient in members})
+
+
+def _may_be_named(members: Members, min_cases: int) -> bool:
+    """What one patient alone has may be an identifier or free text, whatever the policy allows."""
+    return not min_cases or not is_small_group(_patients(members), max(min_cases, 2))
+
+
+def _target(target: str, members: Members, min_cases: int) -> TargetStatistics:
+    groups = {name: group for name, group in _by_class(target, members).items() if _may_be_named(group, min_cases)}
+    counted = sorted(groups, key=lambda name: len(groups[name]))
+    # The total minus the counts is the number of all other cases, which must not be a small group either.
+    others = [(case, patient) for case, patient in members if case.classes.get(target) not in groups]
+    if counted and is_small_group(_patients(others), min_cases):
+        counted.pop(0)
+    classes = [ClassStatistics(name=name, cases=len(groups[name]) if name in counted else None) for name in groups]
+    return TargetStatistics(name=target, classes=tuple(classes))

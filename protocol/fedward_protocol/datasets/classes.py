@@ -1,0 +1,36 @@
+"""The spelling by which the targets and classes of different data sets are matched."""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+
+MOST_TARGETS = 32
+MOST_CLASSES = 64
+LONGEST_NAME = 64
+"""Of a target or a class, in characters."""
+
+Wanted = Mapping[str, Sequence[str]]
+"""The classes of each target of a job. Without classes, a target has those that the data set has."""
+
+_NUMBER = re.compile(r"(-?)0*(\d+)(?:[.,](\d*?)0*)?")
+_SEPARATOR = re.compile(r"[_\s]+|(?<=[^\W_])-(?=[^\W_])")
+"""Any other hyphen is a sign, as in HER2- and -1."""
+
+
+def written_class(text: str) -> str:
+    """Return a class as it is shown: without surplus spaces, and a number without the zeros that a spreadsheet adds."""
+    text = " ".join(unicodedata.normalize("NFC", text).split())
+    if number := _NUMBER.fullmatch(text):
+        sign, whole, decimals = number.groups()
+        return f"{sign}{whole}.{decimals}" if decimals else f"{sign}{whole}"
+    return text
+
+
+@lru_cache(maxsize=4096)
+def class_name(text: str) -> str:
+    """Return the name of a class or a target as it is compared: "High_Grade" is "high grade", and "1.0" is "1"."""
+    plain = unicodedata.normalize("NFKC", text).replace("\N{MINUS SIGN}", "-").replace("\N{EN DASH}", "-")
+    return _SEPARATOR.sub(" ", written_class(plain).casefold()).strip() or plain
