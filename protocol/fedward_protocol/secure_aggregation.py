@@ -30,6 +30,9 @@ Words = NDArray[np.uint32]
 MOST_SAMPLES = 1024
 """What a site counts for at most where the plan has no `weightCap`."""
 
+SHARED_NOISE_EXPONENT = 6
+"""The range of every tensor with shared noise. With a range of its choice, the hub could round the noise away."""
+
 _PRIME = 2**521 - 1
 _SECRET_NBYTES = 32
 _WORDS_PER_BLOCK = 4  # of AES
@@ -114,15 +117,23 @@ def pairwise(site: str, private: bytes, others: Mapping[str, bytes], context: by
     return [Mask(agree(private, public, context), other < site) for other, public in others.items() if other != site]
 
 
-def exponents(model: TensorFile) -> list[int]:
+def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
     """Return for each tensor the power of two that no value of an update may exceed."""
     layout = model.layout.encoded("fp32")
+    private = plan.training.differential_privacy if plan else None
+    if private and private.shared_noise:
+        return [SHARED_NOISE_EXPONENT] * len(layout.specs)
     # A new network's statistics are zeros and ones, whatever its data are like.
     largest = {spec.name: 128.0 if spec.name.endswith(STATISTICS) else 0.125 for spec in layout.specs}
     for name, start, stop in blocks(layout):
         values = model.read(name, start, stop)
         largest[name] = max(largest[name], float(values.max()), -float(values.min()))
     return [math.ceil(math.log2(value)) + _HEADROOM for value in largest.values()]
+
+
+def resolution(plan: Plan, exponent: int) -> float:
+    """Return the step to which the values of a site that counts for `weight_cap` are rounded."""
+    return 2.0 ** (exponent - 31) * len(plan.training_sites)
 
 
 class FixedPoint:
@@ -137,7 +148,7 @@ class FixedPoint:
     def __init__(self, plan: Plan, layout: Layout, ranges: Sequence[int]) -> None:
         self._sites, self._cap = len(plan.training_sites), weight_cap(plan)
         self._units = {
-            spec.name: 2.0 ** (exponent - 31) * self._sites for spec, exponent in zip(layout.specs, ranges, strict=True)
+            spec.name: resolution(plan, exponent) for spec, exponent in zip(layout.specs, ranges, strict=True)
         }
         starts = np.cumsum([1, *(spec.size for spec in layout.specs)]).tolist()
         self._starts = dict(zip(self._units, starts, strict=False))

@@ -13,11 +13,13 @@ class BuiltInTask:
         name: of the task.
         program: the module of its training program.
         default_metric: selects the delivered model unless the job names another metric.
+        shares_noise: a private update is linear in one noisy sum over all patients, so sites can share the noise.
     """
 
     name: str
     program: str
     default_metric: str
+    shares_noise: bool = False
 
 
 SEGMENTATION = BuiltInTask("segmentation", "fedward_node.trainer.programs.segmentation", default_metric="dice")

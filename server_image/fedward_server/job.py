@@ -89,7 +89,7 @@ class Job:
         if masking is None or masking.step != Step.MASK or model is None:
             return ()
         if self._exponents[0] != model.round:
-            ranges = await asyncio.to_thread(lambda: exponents(TensorFile(self.models.path(model.round))))
+            ranges = await asyncio.to_thread(lambda: exponents(TensorFile(self.models.path(model.round)), self.plan))
             self._exponents = (model.round, ranges)
         return self._exponents[1]
 

@@ -42,7 +42,7 @@ class UnmaskedMean:
         digest: bytes,
     ) -> None:
         self._files = [open_update(path, model.layout, "fp32") for _, path in arrived]
-        ranges = secagg.exponents(model)
+        ranges = secagg.exponents(model, plan)
         self._numbers = secagg.FixedPoint(plan, model.layout.encoded("fp32"), ranges)
         first = arrived[0][0]
         context = secagg.round_context(plan, first.attempt, first.round)

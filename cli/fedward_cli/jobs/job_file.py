@@ -198,7 +198,9 @@ def load_job(
     job = next(each for each in found if isinstance(each, FederatedJob))
     _check_network_arguments(path, job)
     if folders:
-        added = list(site_documents(folders, job.spec.data.dataset))
+        private = job.spec.training.differential_privacy
+        shares_noise = private is not None and private.shared_noise is not None
+        added = list(site_documents(folders, job.spec.data.dataset, shares_noise=shares_noise))
         documents, found = documents + added, found + _validate(path, added)
     sites, policies = _by_name(path, FederatedSite, found), _by_name(path, SitePolicy, found)
     policies = {name: _for_dataset(policy, job) for name, policy in policies.items()}

@@ -88,13 +88,16 @@ def new_job(
     ]
 
 
-def site_documents(folders: Mapping[str, Path], dataset: str) -> Iterator[dict[str, Any]]:
-    """Return a FederatedSite and a SitePolicy for each folder."""
+def site_documents(
+    folders: Mapping[str, Path], dataset: str, *, shares_noise: bool = False
+) -> Iterator[dict[str, Any]]:
+    """Return a FederatedSite and a SitePolicy for each folder; with `shares_noise`, one that allows shared noise."""
+    privacy: dict[str, Any] = {"privacy": {"sharedNoise": {}}} if shares_noise else {}
     for name, folder in folders.items():
         common = {"apiVersion": API_VERSION, "metadata": {"name": name}}
         datasets = [{"name": dataset, "volume": {"hostPath": {"path": str(folder)}}}]
         yield {**common, "kind": "FederatedSite"}
-        yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets}}
+        yield {**common, "kind": "SitePolicy", "spec": {"datasets": datasets, **privacy}}
 
 
 def plain_spec(data: Mapping[str, Any]) -> dict[str, Any]:

@@ -94,7 +94,10 @@ def _protection_of_updates(plan: Plan, allowance: Allowance, is_foreign: bool) -
     parts = [_describe(rule) for rule in allowance.filters]
     if plan.training.differential_privacy:
         claim = "the foreign code claims to add noise for each patient"
-        parts.insert(0, claim if is_foreign else "trained with noise that protects each patient")
+        noise = "trained with noise that protects each patient"
+        if plan.training.differential_privacy.shared_noise:
+            noise = "trained with your part of the noise that protects each patient in the sum"
+        parts.insert(0, claim if is_foreign else noise)
     parts.append("the hub sees only the sum of all sites" if allowance.is_masked else "the hub sees yours alone")
     if plan.model.local:
         parts.append("some layers stay here")

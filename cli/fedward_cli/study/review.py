@@ -13,6 +13,7 @@ from fedward_node.gateway.accounting import MEANINGFUL_EPSILON, gaussian_cost
 from fedward_node.gateway.disclosure import Allowance
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import GaussianNoise, Plan, Study
+from fedward_protocol.privacy import shared_noise
 
 Row = tuple[str, str]
 
@@ -162,6 +163,8 @@ def _privacy_loss(subject: Subject, allowance: Allowance) -> str:
         parts.append(f"for each patient {f'ε = {private.target_epsilon:g}' if private.target_epsilon else by_noise}")
         if _is_foreign(subject):
             parts[-1] += ", as the foreign code claims; your gateway cannot check that"
+        if private.shared_noise:
+            parts.append(_shared_noise(plan, private.shared_noise.colluding_sites))
     if privacy and privacy.patient_budget:
         parts.append(_budget(privacy.patient_budget.epsilon, spent.patients if spent else None))
     if epsilon is None and not private:
@@ -169,6 +172,12 @@ def _privacy_loss(subject: Subject, allowance: Allowance) -> str:
     else:
         parts.append("ε covers the updates, not the scores and counts")
     return "; ".join(parts)
+
+
+def _shared_noise(plan: Plan, colluding: int) -> str:
+    others = "one other site colludes" if colluding == 1 else f"{colluding} other sites collude"
+    alone = shared_noise.epsilon_alone(plan)
+    return f"the sites share the noise, so this holds if at most {others} with the hub; if all do, ε = {alone:.3g}"
 
 
 def _budget(total: float, spent: float | None) -> str:
@@ -198,8 +207,6 @@ def _resources(subject: Subject) -> str:
 
 def _warnings(subject: Subject, allowance: Allowance) -> Iterator[str]:
     plan = subject.plan
-    trains = allowance.has_updates and plan.rounds.count > 0
-    epsilon = _epsilon_of_updates(plan, allowance)
     if subject.objection:
         yield f"Your policy rejects this job: {subject.objection}."
     if subject.policy is None:
@@ -213,17 +220,29 @@ def _warnings(subject: Subject, allowance: Allowance) -> Iterator[str]:
         yield "The image is named without a digest, so its content can change after your approval."
     if allowance.min_cases <= 1:
         yield "No smallest group is set (privacy.minCases), so a single patient's score can leave."
-    protects_patients = plan.training.differential_privacy is not None and not _is_foreign(subject)
-    if trains and not protects_patients and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
-        seen = "The sum of the updates" if allowance.is_masked else "An update"
-        yield f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images."
-    if trains and (problem := _budget_problem(subject, epsilon)):
-        yield problem
-    if trains and len(plan.training_sites) == 2:
-        yield "Only two sites train, so the other one can compute your updates."
+    if allowance.has_updates and plan.rounds.count:
+        yield from _warnings_about_updates(subject, allowance)
     study = plan.study or Study()
     if missing := [name for name in ("purpose", "contact", "ethics") if not getattr(study, name)]:
         yield f"The researcher's statement lacks: {', '.join(missing)}."
+
+
+def _warnings_about_updates(subject: Subject, allowance: Allowance) -> Iterator[str]:
+    plan = subject.plan
+    epsilon = _epsilon_of_updates(plan, allowance)
+    protects_patients = plan.training.differential_privacy is not None and not _is_foreign(subject)
+    if not protects_patients and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
+        seen = "The sum of the updates" if allowance.is_masked else "An update"
+        yield f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images."
+    if shared_noise.settings_of(plan):
+        yield (
+            f"Your site adds 1/{shared_noise.noise_parts(plan)} of the noise's variance. Your patients rely on the "
+            "other sites for the rest: check that they are real, independent hospitals."
+        )
+    if problem := _budget_problem(subject, epsilon):
+        yield problem
+    if len(plan.training_sites) == 2:
+        yield "Only two sites train, so the other one can compute your updates."
 
 
 def _budget_problem(subject: Subject, epsilon: float | None) -> str | None:

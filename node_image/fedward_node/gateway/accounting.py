@@ -6,6 +6,8 @@ import math
 from dataclasses import dataclass
 
 from fedward_protocol.plan import GaussianNoise
+from fedward_protocol.privacy.gaussian import gaussian_delta as gaussian_delta  # its released import path
+from fedward_protocol.privacy.gaussian import gaussian_epsilon as gaussian_epsilon
 
 MEANINGFUL_EPSILON = 10.0
 """A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
@@ -41,37 +43,3 @@ class Cost:
 def gaussian_cost(rule: GaussianNoise, updates: int = 1) -> Cost:
     """Return the cost of updates with this noise. Any two clipped updates lie at most 2 × `max_norm` apart."""
     return Cost(gaussian=updates * (2.0 / rule.multiplier) ** 2)
-
-
-def gaussian_epsilon(mu: float, delta: float) -> float:
-    """Return the exact ε at `delta` of a Gaussian mechanism whose sensitivity is `mu` times its standard deviation."""
-    if mu == 0 or gaussian_delta(mu, 0.0) <= delta:
-        return 0.0
-    if delta == 0:
-        return math.inf
-    # The search ends at what zero-concentrated DP guarantees (Bun & Steinke, 2016, proposition 1.3).
-    low, high = 0.0, mu**2 / 2 + mu * math.sqrt(-2 * math.log(delta))
-    while high - low > 1e-9 * high:
-        middle = (low + high) / 2
-        if gaussian_delta(mu, middle) > delta:
-            low = middle
-        else:
-            high = middle
-    return high
-
-
-def gaussian_delta(mu: float, epsilon: float) -> float:
-    """Return the exact δ at `epsilon` of that mechanism (Balle & Wang, 2018, theorem 8).
-
-    It is Φ(μ/2 - ε/μ) - e^ε Φ(-μ/2 - ε/μ), with e^ε taken into the second term so that neither overflows.
-    """
-    near, far = epsilon / mu - mu / 2, epsilon / mu + mu / 2
-    return 0.5 * math.erfc(near / math.sqrt(2)) - 0.5 * math.exp(-(near**2) / 2) * _scaled_erfc(far / math.sqrt(2))
-
-
-def _scaled_erfc(x: float) -> float:
-    """Return exp(x²) erfc(x) for x ≥ 0; beyond 20 by its asymptotic series, with an error below 1e-9."""
-    if x < 20:
-        return math.exp(x * x) * math.erfc(x)
-    square = 1 / (2 * x * x)
-    return (1 - square * (1 - 3 * square * (1 - 5 * square))) / (x * math.sqrt(math.pi))

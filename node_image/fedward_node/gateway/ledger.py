@@ -161,6 +161,12 @@ class Ledger:
         with self._transaction() as connection:
             return set(connection.execute("SELECT dataset, job, round FROM reported"))
 
+    def updates_of(self, token: JobToken, round_number: int) -> set[str]:
+        """Return the digests of the trainer's updates that were charged for a round of a job."""
+        query = "SELECT digest FROM reported WHERE (dataset, job, round) = (?, ?, ?)"
+        with self._transaction() as connection:
+            return {digest for (digest,) in connection.execute(query, (token.dataset, token.job.uid, round_number))}
+
     def count_releases(self) -> int:
         """Return the number of charges, which never falls unless the file is replaced."""
         with self._transaction() as connection:

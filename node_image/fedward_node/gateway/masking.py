@@ -32,6 +32,7 @@ from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.pki import Certificate, Identity
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, Values
 from fedward_protocol.wire import federation_pb2 as pb
@@ -99,6 +100,7 @@ class Masking:
             RefusedError: SECURE_AGGREGATION_FAILED, the hub asks for what could reveal the update of a single site.
             OSError: the secrets cannot be written.
         """
+        _check_shared_noise(token, plan, step)
         path = self._path(token, step.round)
         request = step.SerializeToString(deterministic=True)
         # The last round with keys; this file outlives the job's secrets, which the hub can have deleted.
@@ -184,6 +186,19 @@ class Masking:
         return self._folder / _folder_name(token.job.uid) / f"{token.attempt}-{round_number}.json"
 
 
+def _check_shared_noise(token: JobToken, plan: Plan, step: pb.MaskingStep) -> None:
+    """Take no step of a round in which a site's part of the shared noise could be changed before it is added up."""
+    if shared_noise.settings_of(plan) is None:
+        return
+    problems = list(shared_noise.conflicts(plan))
+    if token.required_filters:
+        problems.append("the policy's requiredFilters could remove the site's part of the shared noise")
+    if any(exponent != secagg.SHARED_NOISE_EXPONENT for exponent in step.exponents):
+        problems.append("the hub asks for ranges in which the shared noise could be rounded away")
+    if problems:
+        raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, problems[0])
+
+
 def _folder_name(job: str) -> str:
     return hashlib.sha256(job.encode()).hexdigest()[:32]
 
@@ -219,6 +234,7 @@ class _Site:
         Raises:
             ValueError, KeyError, InvalidSignature, InvalidTag, DecodeError: the step is not what it should be.
         """
+        # Shared noise relies on this too: a sum of fewer sites would lack a part of it.
         if step.step != Step.ADVERTISE_KEYS and len(step.posts) < self._plan.rounds.quorum:
             raise ValueError(f"{len(step.posts)} sites, fewer than the quorum")
         previous = _PREVIOUS.get(step.step)

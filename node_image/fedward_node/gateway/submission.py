@@ -40,6 +40,7 @@ from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Encoding, Filter, Plan
+from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
     BlockSource,
@@ -187,6 +188,8 @@ class Submissions:
     async def _make_release(self, submission: _Submission, description: Path) -> Release:
         token, plan, header = submission.token, submission.plan, submission.header
         layout = await self._layout(header, plan, submission.channel)
+        if shared_noise.settings_of(plan):
+            await self._check_first_version(token, header)
         mask = None
         if plan.aggregation.is_secure:
             await self._masking.wait(token, header.round)
@@ -194,6 +197,14 @@ class Submissions:
         raw = await self._store(header, description, submission.context)
         # Continues if the trainer disconnects; it will submit the same update again.
         return await asyncio.shield(self._filter(submission, raw, layout, description, mask))
+
+    async def _check_first_version(self, token: JobToken, header: pb.UpdateHeader) -> None:
+        """Refuse new shared noise for a round: two sums would average it out, also for sites that are charged once."""
+        sent = await asyncio.to_thread(self._ledger.updates_of, token, header.round)
+        if sent - {header.digest.hex()}:
+            detail = f"another update of round {header.round} has left, and shared noise allows no second one; "
+            detail += "start a new job, and give trainers a stateVolume"
+            raise RefusedError(Reason.SECURE_AGGREGATION_FAILED, detail)
 
     async def _send(
         self, submission: _Submission, release: Release, chunks: Callable[[Compression, int], AsyncGenerator[bytes]]
@@ -266,6 +277,7 @@ class Submissions:
             reported_delta=loss[1] or None,
             reported_spent_epsilon=reported or None,
             masked_with=self._masking.peers(token, header.round) if is_secure else None,
+            **_noise_facts(submission.plan),
         )
         _log.info("update leaves", extra={"round": header.round, "nbytes": header.nbytes, "filters": release.filters})
 
@@ -382,6 +394,14 @@ class Submissions:
 
         async with self._filtering:
             return await asyncio.to_thread(run)
+
+
+def _noise_facts(plan: Plan) -> dict[str, float]:
+    """Return what the reported ε of shared noise assumes, and the ε of the whole job without that assumption."""
+    shared = shared_noise.settings_of(plan)
+    if shared is None:
+        return {}
+    return {"colluding_sites": shared.colluding_sites, "job_epsilon_alone": shared_noise.epsilon_alone(plan)}
 
 
 def _hide_number_of_cases(header: pb.UpdateHeader, release: Release) -> None:

@@ -29,7 +29,7 @@ from fedward_operator.api.site import Warnings
 from fedward_protocol.datasets.inspection import Count, Problem
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
-from fedward_protocol.plan import Filter, Name
+from fedward_protocol.plan import Filter, Name, SharedNoise
 
 ImagePattern = Annotated[str, StringConstraints(pattern=r"^[-A-Za-z0-9._:/@*]{1,512}$")]
 ClockTime = Annotated[str, StringConstraints(pattern=r"^([01][0-9]|2[0-3]):[0-5][0-9]$")]
@@ -91,6 +91,11 @@ class Privacy(Resource):
         False,
         description="Admit only jobs with aggregation.secure, whose updates the hub cannot read",
     )
+    shared_noise: SharedNoise | None = Field(
+        None,
+        description="Admit jobs in which each site adds only a part of the noise, if their ε holds with at least so "
+        "many colluding sites",
+    )
     min_cases: int = Field(
         0,
         ge=0,
@@ -107,6 +112,7 @@ class DatasetPrivacy(Resource):
     budget: Budget | None = Field(None, description="As in spec.privacy")
     patient_budget: PatientBudget | None = Field(None, description="As in spec.privacy")
     require_secure_aggregation: bool | None = Field(None, description="As in spec.privacy")
+    shared_noise: SharedNoise | None = Field(None, description="As in spec.privacy")
     min_cases: int | None = Field(None, ge=0, description="As in spec.privacy")
     evaluation: EvaluationLimits | None = Field(None, description="As in spec.privacy")
 

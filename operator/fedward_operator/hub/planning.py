@@ -30,6 +30,7 @@ from fedward_protocol.plan import (
     secure_quorum,
 )
 from fedward_protocol.plan.evaluation import training_sites
+from fedward_protocol.privacy import shared_noise
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""
@@ -212,6 +213,9 @@ def resolve(
         active_deadline_s=spec.active_deadline_seconds,
         study=spec.study,
     )
+    if conflicts := list(shared_noise.conflicts(plan)):
+        path = ("spec", "training", "differentialPrivacy", "sharedNoise")
+        raise UnresolvableError(*(FieldError(path, text) for text in conflicts))
     if evaluation.most_metrics > plan.allowed_metrics:
         message = (
             f"lower it to {plan.allowed_metrics}: metrics leave the sites without noise, so only the built-in task may "

@@ -22,6 +22,7 @@ from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import Approval, EvaluationLimits
 from fedward_protocol.plan import MOST_METRICS, Plan
+from fedward_protocol.privacy import shared_noise
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,10 +129,25 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
         yield Rejected(
             "SecureAggregationRequired", "the site requires secure aggregation; set aggregation.secure in the job"
         )
+    yield from _objects_to_shared_noise(plan, privacy)
     cases = (plan.training.local_steps or 0) * plan.training.batch_size  # other programs have their own batch size
     if plan.model.is_built_in and plan.rounds.count and is_small_group(cases, privacy.min_cases):
         text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
         yield Rejected("TooFewCases", text)
+
+
+def _objects_to_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
+    requested, allowed = shared_noise.settings_of(plan), privacy.shared_noise
+    if requested is None:
+        return
+    problems = list(shared_noise.conflicts(plan))
+    if allowed is None:
+        problems.append("the site's policy has no privacy.sharedNoise; remove sharedNoise from the job")
+    elif requested.colluding_sites < allowed.colluding_sites:
+        problems.append(f"the site assumes that {allowed.colluding_sites} sites may collude; raise colludingSites")
+    if privacy.required_filters:
+        problems.append("the site's requiredFilters could remove its part of the noise; remove sharedNoise")
+    yield from (Rejected("SharedNoiseNotAllowed", text) for text in problems)
 
 
 def _exceeds_limits(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:

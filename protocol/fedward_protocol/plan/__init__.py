@@ -27,7 +27,14 @@ from fedward_protocol.plan.privacy import Exclude, Filter, GaussianNoise, NormCl
 from fedward_protocol.plan.rounds import MOST_ROUNDS, Rounds, secure_quorum
 from fedward_protocol.plan.seeds import generator, seed_of
 from fedward_protocol.plan.study import Study
-from fedward_protocol.plan.training import Augmentation, DifferentialPrivacy, Normalization, Optimizer, Training
+from fedward_protocol.plan.training import (
+    Augmentation,
+    DifferentialPrivacy,
+    Normalization,
+    Optimizer,
+    SharedNoise,
+    Training,
+)
 from fedward_protocol.plan.transport import Encoding, Transport
 
 __all__ = [
@@ -69,6 +76,7 @@ __all__ = [
     "Rounds",
     "Script",
     "ScriptOptions",
+    "SharedNoise",
     "SparseVector",
     "Study",
     "Training",

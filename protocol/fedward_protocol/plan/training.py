@@ -35,6 +35,14 @@ class Optimizer(Frozen):
         return self.lr * factors[self.schedule]
 
 
+class SharedNoise(Frozen):
+    """Each site adds a part of the noise, and secure aggregation adds the parts up."""
+
+    colluding_sites: Annotated[
+        int, Field(ge=1, le=127, description="Sites that may collude with the hub, or add no noise, while ε holds")
+    ] = 1
+
+
 class DifferentialPrivacy(Frozen):
     """DP-SGD (Abadi et al., 2016) for each patient of a site."""
 
@@ -50,6 +58,11 @@ class DifferentialPrivacy(Frozen):
     ) = None
     max_grad_norm: Annotated[float, Field(gt=0, description="L2 norm that a patient's gradient is clipped to")] = 1.0
     delta: Annotated[float, Field(gt=0, lt=1, description="The δ of the job; below 1 / number of patients")] = 1e-5
+    shared_noise: SharedNoise | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="Each site adds only a part of the noise; for classification with aggregation.secure",
+    )
 
     @model_validator(mode="after")
     def _one_of_them(self) -> DifferentialPrivacy:

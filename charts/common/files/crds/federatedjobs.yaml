@@ -484,6 +484,16 @@ spec:
                         exclusiveMinimum: true
                         maximum: 1
                         exclusiveMaximum: true
+                      sharedNoise:
+                        type: object
+                        description: Each site adds only a part of the noise; for classification with aggregation.secure
+                        properties:
+                          colludingSites:
+                            type: integer
+                            description: "Sites that may collude with the hub, or add no noise, while \u03B5 holds. Default:\
+                              \ 1"
+                            minimum: 1
+                            maximum: 127
                     x-kubernetes-validations:
                     - rule: '[has(self.noiseMultiplier), has(self.targetEpsilon)].exists_one(each, each)'
                       message: needs exactly one of "noiseMultiplier" and "targetEpsilon"
@@ -1365,19 +1375,25 @@ spec:
             == 1.0)) && (has(self.spec.training.differentialPrivacy.delta) == has(oldSelf.spec.training.differentialPrivacy.delta)
             ? !has(self.spec.training.differentialPrivacy.delta) || self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta
             : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta
-            == 1e-05 : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)))) && (has(self.spec.training.activation)
-            == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation) || self.spec.training.activation
-            == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization) == has(oldSelf.spec.training.normalization)
-            && (!has(self.spec.training.normalization) || self.spec.training.normalization == oldSelf.spec.training.normalization))
-            && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror) && (!has(self.spec.training.mirror) ||
-            self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation) == has(oldSelf.spec.training.augmentation)
-            && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability) == has(oldSelf.spec.training.augmentation.probability)
-            ? !has(self.spec.training.augmentation.probability) || self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability
-            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability
-            == 0.2 : oldSelf.spec.training.augmentation.probability == 0.2)) && (has(self.spec.training.augmentation.rotation)
-            == has(oldSelf.spec.training.augmentation.rotation) ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation
-            == oldSelf.spec.training.augmentation.rotation : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.rotation)
-            ? self.spec.training.augmentation.rotation == 0.0 : oldSelf.spec.training.augmentation.rotation == 0.0)) && (has(self.spec.training.augmentation.scaling)
+            == 1e-05 : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)) && (has(self.spec.training.differentialPrivacy.sharedNoise)
+            == has(oldSelf.spec.training.differentialPrivacy.sharedNoise) && (!has(self.spec.training.differentialPrivacy.sharedNoise)
+            || (has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) == has(oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites)
+            ? !has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) || self.spec.training.differentialPrivacy.sharedNoise.colludingSites
+            == oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites)
+            ? self.spec.training.differentialPrivacy.sharedNoise.colludingSites == 1 : oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites
+            == 1)))))) && (has(self.spec.training.activation) == has(oldSelf.spec.training.activation) && (!has(self.spec.training.activation)
+            || self.spec.training.activation == oldSelf.spec.training.activation)) && (has(self.spec.training.normalization)
+            == has(oldSelf.spec.training.normalization) && (!has(self.spec.training.normalization) || self.spec.training.normalization
+            == oldSelf.spec.training.normalization)) && (has(self.spec.training.mirror) == has(oldSelf.spec.training.mirror)
+            && (!has(self.spec.training.mirror) || self.spec.training.mirror == oldSelf.spec.training.mirror)) && (has(self.spec.training.augmentation)
+            == has(oldSelf.spec.training.augmentation) && (!has(self.spec.training.augmentation) || (has(self.spec.training.augmentation.probability)
+            == has(oldSelf.spec.training.augmentation.probability) ? !has(self.spec.training.augmentation.probability) ||
+            self.spec.training.augmentation.probability == oldSelf.spec.training.augmentation.probability : !has(self.spec.model.auto)
+            && (has(self.spec.training.augmentation.probability) ? self.spec.training.augmentation.probability == 0.2 : oldSelf.spec.training.augmentation.probability
+            == 0.2)) && (has(self.spec.training.augmentation.rotation) == has(oldSelf.spec.training.augmentation.rotation)
+            ? !has(self.spec.training.augmentation.rotation) || self.spec.training.augmentation.rotation == oldSelf.spec.training.augmentation.rotation
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.rotation) ? self.spec.training.augmentation.rotation
+            == 0.0 : oldSelf.spec.training.augmentation.rotation == 0.0)) && (has(self.spec.training.augmentation.scaling)
             == has(oldSelf.spec.training.augmentation.scaling) ? !has(self.spec.training.augmentation.scaling) || self.spec.training.augmentation.scaling
             == oldSelf.spec.training.augmentation.scaling : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.scaling)
             ? self.spec.training.augmentation.scaling == 0.0 : oldSelf.spec.training.augmentation.scaling == 0.0)) && (has(self.spec.training.augmentation.gamma)

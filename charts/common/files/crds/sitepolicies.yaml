@@ -301,6 +301,16 @@ spec:
                         requireSecureAggregation:
                           type: boolean
                           description: As in spec.privacy
+                        sharedNoise:
+                          type: object
+                          description: As in spec.privacy
+                          properties:
+                            colludingSites:
+                              type: integer
+                              description: "Sites that may collude with the hub, or add no noise, while \u03B5 holds"
+                              default: 1
+                              minimum: 1
+                              maximum: 127
                         minCases:
                           type: integer
                           description: As in spec.privacy
@@ -729,6 +739,17 @@ spec:
                     type: boolean
                     description: Admit only jobs with aggregation.secure, whose updates the hub cannot read
                     default: false
+                  sharedNoise:
+                    type: object
+                    description: "Admit jobs in which each site adds only a part of the noise, if their \u03B5 holds with\
+                      \ at least so many colluding sites"
+                    properties:
+                      colludingSites:
+                        type: integer
+                        description: "Sites that may collude with the hub, or add no noise, while \u03B5 holds"
+                        default: 1
+                        minimum: 1
+                        maximum: 127
                   minCases:
                     type: integer
                     description: No metric or count of fewer patients leaves, and a dataset with fewer training patients takes

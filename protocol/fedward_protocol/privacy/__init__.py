@@ -1,0 +1,1 @@
+"""Differential privacy: the Gaussian mechanism, noise that sites share, and what noise leaves to learn."""
