@@ -10,9 +10,11 @@ from bench import Row
 PAIRS = 7
 
 
-def paired(title: str, measure: Callable[[], float], baseline: Callable[[], float], target: float) -> Iterator[Row]:
+def paired(
+    title: str, measure: Callable[[], float], baseline: Callable[[], float], target: float, pairs: int = PAIRS
+) -> Iterator[Row]:
     """Measure both in turn, and yield the median of their ratios and its extremes."""
-    ratios = [measure() / baseline() for _ in range(PAIRS)]
+    ratios = [measure() / baseline() for _ in range(pairs)]
     yield Row(title, statistics.median(ratios), "x", target)
-    yield Row(f"  lowest of {PAIRS} pairs", min(ratios), "x")
+    yield Row(f"  lowest of {pairs} pairs", min(ratios), "x")
     yield Row("  highest", max(ratios), "x")

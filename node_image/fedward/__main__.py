@@ -44,6 +44,8 @@ def main(arguments: list[str]) -> None:
         else:
             runpy.run_module(program, run_name="__main__", alter_sys=True)
     except Exception as error:
+        if VARIABLE not in os.environ:  # no training program, so no agent reads the reason
+            raise
         refused = explain(error)
         is_final = isinstance(error, RefusedError | ImportError | SyntaxError | BdbQuit) and not isinstance(
             error, DivergedError

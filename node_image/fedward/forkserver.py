@@ -25,6 +25,8 @@ from typing import Any
 
 VARIABLE = "FEDWARD_FORKSERVER"
 """Environment variable that names the server's socket."""
+CLIENT = (sys.executable, "-I", "-S", __file__)
+"""The command that takes the place of `python -m fedward`."""
 
 
 def serve(address: Path, modules: list[str]) -> list[str]:
@@ -36,11 +38,12 @@ def serve(address: Path, modules: list[str]) -> list[str]:
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(address))
     listener.listen(256)
+    gc.disable()  # collections would take a third of the time, and find almost nothing
     for name in modules:
         with contextlib.suppress(Exception):  # the program will fail in the same way, with a message
             importlib.import_module(name)
-    gc.collect()
     gc.freeze()  # keeps the pages of what was imported shared
+    gc.enable()
     programs: dict[int, _Program] = {}
     while True:
         clients = {each.client: each for each in programs.values() if each.has_client}
@@ -107,6 +110,7 @@ def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
     os.chdir(request["folder"])
     os.environ.clear()
     os.environ.update(request["environment"])
+    sys.dont_write_bytecode = bool(os.environ.get("PYTHONDONTWRITEBYTECODE"))
     # Python's own random numbers are seeded anew after a fork; those of NumPy, torch and MONAI are not.
     if numpy := sys.modules.get("numpy"):
         numpy.random.seed()
@@ -115,7 +119,8 @@ def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
     if transforms := sys.modules.get("monai.transforms"):
         transforms.Randomizable.R.seed()
     arguments: list[str] = request["arguments"]
-    sys.modules.pop(arguments[0], None)  # runpy warns of a module that is there already
+    if not hasattr(sys.modules.get(arguments[0]), "__path__"):  # of a package, only its __main__ runs
+        sys.modules.pop(arguments[0], None)  # runpy warns of a module that is there already
     return arguments
 
 

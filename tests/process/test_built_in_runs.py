@@ -3,6 +3,7 @@
 import hashlib
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -81,7 +82,8 @@ def test_a_run_that_91788e6_began_is_finished(tmp_path):
     assert labels == [("wt", 2), ("tc", 1), ("et", 3)]
 
 
-def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path):
+def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path, monkeypatch):
+    monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
     site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(6)])
     (tmp_path / "north/imagesTr/P01_TP3_0000.nii.gz").write_bytes(b"damaged")
 
@@ -93,3 +95,7 @@ def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path):
         assert expected in report
     assert "P01_TP3" in terminal
     assert "P01" not in report
+    assert (tmp_path / "out/examples/north.npz").exists()
+    imported = re.findall(r"\| +(\S+)$", (tmp_path / "out/logs/examples-north.log").read_text(), re.MULTILINE)
+    assert "fedward_node.trainer.main" in imported
+    assert "torch" not in imported, "the pictures are drawn by a fork of the process that has imported it"

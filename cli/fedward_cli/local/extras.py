@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fedward_cli.jobs.machine import cores
 from fedward_cli.local.cohorts import cohort_variables
-from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment
+from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
 from fedward_cli.results import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.runs.folder import Folder
 from fedward_protocol.plan import Plan
@@ -19,14 +19,15 @@ Train = Callable[..., Awaitable[bool]]
 _MAX_EXAMPLE_SITES = 4
 
 
-def trainer(folder: Folder, supervisor: Supervisor, say: Callable[[str], None]) -> Train:
+def trainer(
+    folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
+) -> Train:
     """Return a function that runs the trainer; failures are reported, not raised, as the model is there already."""
 
     async def train(name: str, threads: int, *arguments: str) -> bool:
-        command = Command(
-            name, (*TRAINER, *arguments), folder.log(name), environment(threads) | cohort_variables(folder)
-        )
-        if await supervisor.keep(command, final=range(256)) == 0:
+        variables = environment(threads) | cohort_variables(folder)
+        command = Command(name, (*TRAINER, *arguments), folder.log(name), variables)
+        if await supervisor.keep(forked(command, forkserver), final=range(256)) == 0:
             return True
         say(f"{name} failed; see {folder.log(name)}")
         return False
@@ -66,11 +67,14 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     )
 
 
-async def write_checkpoint(folder: Folder, supervisor: Supervisor, say: Callable[[str], None]) -> None:
+async def write_checkpoint(
+    folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
+) -> None:
     """Write the `models/model.pt` that a bundle's own inference reads. Only its network has the integer buffers."""
     if (folder.bundle / "models" / "model.pt").exists():
         return
     log = folder.log("checkpoint")
-    command = Command("checkpoint", (sys.executable, "-B", str(folder.bundle / "load.py")), log, environment(1))
-    if await supervisor.keep(command, final=range(256)):
+    variables = environment(1) | {"PYTHONDONTWRITEBYTECODE": "1"}  # the bundle is delivered as it is
+    command = Command("checkpoint", (sys.executable, str(folder.bundle / "load.py")), log, variables)
+    if await supervisor.keep(forked(command, forkserver), final=range(256)):
         say(f"warning: bundle/models/model.pt was not written; see {log}")

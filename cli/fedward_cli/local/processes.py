@@ -30,6 +30,8 @@ from fedward_protocol.probes import TERMINATION_LOG
 
 TRAINER = (sys.executable, "-m", "fedward_node.trainer")
 _BACKOFF = Backoff(first=0.2, cap=10.0)
+_OF_OPTIMISERS = "torch._dynamo"
+"""torch imports this with the first optimiser, which takes as long as importing torch itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +135,15 @@ class Commands:
         return Command(name, (*TRAINER, *arguments), self._folder.log(name), variables)
 
 
+def forked(command: Command, server: Path | None) -> Command:
+    """Let a fork server, if there is one, run a command of the form `python FILE ...` or `python -m MODULE ...`."""
+    if server is None:
+        return command
+    program = command.argv[2:] if command.argv[1] == "-m" else command.argv[1:]
+    variables = {**command.environment, forkserver.VARIABLE: str(server)}
+    return replace(command, argv=(*forkserver.CLIENT, *program), environment=variables)
+
+
 def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) -> None:
     """Raise InputError if a job needs torch or MONAI, and they are missing."""
     if model.script is None:
@@ -146,10 +157,11 @@ def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) 
 def preloaded(plan: Plan) -> list[str]:
     """Return the slow modules that a plan's training program imports."""
     if plan.model.script is None:
-        return [plan.model.program_module, "monai"]
+        return [plan.model.program_module, "monai", _OF_OPTIMISERS]
     imported = re.compile(r"^\s*(?:import|from) (\w+)", re.MULTILINE)
     found = {name for text in plan.model.script.files.values() for name in imported.findall(text)}
-    return sorted(found & {"lightning", "monai", "torch", "torchvision", "transformers"})
+    slow = sorted(found & {"lightning", "monai", "torch", "torchvision", "transformers"})
+    return [*slow, _OF_OPTIMISERS] if slow else []
 
 
 def environment(threads: int) -> dict[str, str]:

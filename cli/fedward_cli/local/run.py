@@ -10,7 +10,7 @@ import signal
 import tempfile
 import threading
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
@@ -153,6 +153,8 @@ class _Run:
     lost: dict[str, Problem] = field(default_factory=dict)
     """Why a site can no longer take part, by its name."""
     refusals: dict[str, int] = field(default_factory=dict)
+    forkserver: Path | None = None
+    """The socket of the process that has imported torch, once it is started. The extras use it too."""
 
     async def supervised(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
         """Run the federation unless it has completed before, then the extras; a signal stops either."""
@@ -180,44 +182,52 @@ class _Run:
                 stopping.cancel()
 
     async def _work(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
+        async with AsyncExitStack() as afterwards:
+            if before:
+                self.view.say(f"{self.attempt.plan.job.name} has completed before")
+                result = before
+            else:
+                self._announce()
+                self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
+                self.tensorboard.write(self.history.records, read_closed(self.folder.out))
+                result = await self._federate(afterwards)
+            if result.state == "Completed":
+                await self._add_extras(baselines=baselines, report=report)
+        return result
+
+    def _announce(self) -> None:
         plan, say = self.attempt.plan, self.view.say
-        if before:
-            say(f"{plan.job.name} has completed before")
-            result = before
-        else:
-            rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
-            again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
-            names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
-            say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(names)}")
-            if self.job.configuration and plan.model.network:
-                patch = " × ".join(map(str, plan.training.patch))
-                chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
-                say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
-            if warning := direction_warning(plan.evaluation, plan.data.regions):
-                say(f"warning: {warning}")
-            self.tensorboard = TensorBoard(self.folder.out, plan.evaluation.metric)
-            self.tensorboard.write(self.history.records, read_closed(self.folder.out))
-            result = await self._federate()
-        if result.state != "Completed":
-            return result
+        rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
+        again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
+        names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
+        say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(names)}")
+        if self.job.configuration and plan.model.network:
+            patch = " × ".join(map(str, plan.training.patch))
+            chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
+            say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
+        if warning := direction_warning(plan.evaluation, plan.data.regions):
+            say(f"warning: {warning}")
+
+    async def _add_extras(self, *, baselines: bool, report: bool) -> None:
+        plan, say = self.attempt.plan, self.view.say
         sites = {site: self.job.data_folder(site) for site in plan.training_sites}
-        train = extras.trainer(self.folder, self.supervisor, say)
+        train = extras.trainer(self.folder, self.supervisor, say, self.forkserver)
         if plan.model.is_built_in and baselines and not (self.folder.out / BASELINES).exists():
             await extras.train_baselines(self.folder, sites, train, say)
         if plan.model.is_built_in and report:
             await extras.draw_examples(self.folder, plan, sites, train)
         if plan.model.bundle:
-            await extras.write_checkpoint(self.folder, self.supervisor, say)
+            await extras.write_checkpoint(self.folder, self.supervisor, say, self.forkserver)
         if report:
             from fedward_cli.report import write_report
 
             await asyncio.to_thread(write_report, self.folder.out)
-        return result
 
-    async def _federate(self) -> Result:
-        """Train the federation and deliver its model."""
+    async def _federate(self, afterwards: AsyncExitStack) -> Result:
+        """Train the federation and deliver its model. The fork server runs until `afterwards` is closed."""
         plan, now = self.attempt.plan, datetime.now(UTC)
-        with Ports() as ports, tempfile.TemporaryDirectory(prefix="fedward-") as sockets:
+        socket = Path(afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-")), "programs")
+        with Ports() as ports:
             addresses = Addresses(
                 ports.reserve(),
                 {site: ports.reserve() for site in plan.sites},
@@ -227,8 +237,11 @@ class _Run:
             hub = issue_certificates(self.folder, plan, now)
             write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
             self._write(Ending("Running"))
-            commands = Commands(self.folder, self.attempt, addresses, Path(sockets, "programs"))
-            forkserver, tasks = self._start(commands)
+            commands = Commands(self.folder, self.attempt, addresses, socket)
+            if forkserver := commands.forkserver():
+                afterwards.push_async_callback(_stop, asyncio.ensure_future(self.supervisor.keep(forkserver, ())))
+                self.forkserver = socket
+            tasks = self._start(commands)
             observer = asyncio.ensure_future(
                 observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
             )
@@ -237,7 +250,6 @@ class _Run:
                 failure = await self._wait(tasks, observer)
             finally:
                 await _stop(disk, observer, *tasks.values())
-                await _stop(*forkserver)
         problems = tuple(self.lost.values())
         if failure:
             if self.folder.refusal("initialise") and not self.folder.initial.exists():
@@ -271,14 +283,12 @@ class _Run:
             was_full = shortage is not None
             await asyncio.sleep(_DISK_POLL_S)
 
-    def _start(self, commands: Commands) -> tuple[list[_Task], dict[str, _Task]]:
+    def _start(self, commands: Commands) -> dict[str, _Task]:
         """Start everything at once; each process waits for what it needs."""
 
         def start(command: Any, final: Any) -> _Task:
             return asyncio.get_running_loop().create_task(self.supervisor.keep(command, final))
 
-        forkserver = commands.forkserver()
-        programs = [start(forkserver, ())] if forkserver else []
         tasks = {"aggregator": start(commands.aggregator(), (COMPLETED, FAILED))}
         if not self.folder.initial.exists():
             # It depends on the plan alone, so it would fail again with the same exit code.
@@ -286,7 +296,7 @@ class _Run:
         for site in self.attempt.plan.sites:
             tasks[f"gateway-{site}"] = start(commands.gateway(site), ())
             tasks[f"trainer-{site}"] = start(commands.trainer(site, self.job.data_folder(site)), (0, REFUSED))
-        return programs, tasks
+        return tasks
 
     async def _wait(self, tasks: dict[str, _Task], observer: asyncio.Future[None]) -> Problem | None:
         """Wait until the job has ended; return why it failed, or None if it has completed."""

@@ -133,7 +133,7 @@ def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]
     script = plan.model.script
     start = [sys.executable, "-m", "fedward"]
     if forkserver.VARIABLE in os.environ:
-        start = [sys.executable, "-I", "-S", forkserver.__file__]
+        start = list(forkserver.CLIENT)
     if script is None:
         return [*start, plan.model.program_module]
     shutil.rmtree(folder, ignore_errors=True)
