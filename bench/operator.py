@@ -14,8 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from hack.federation.commands import run_kubectl
-from hack.federation.operators import GROUP, POLICY, ROOT, Federation, Operator, end_pod
+from hack.federation.operators import GROUP, POLICY, Federation, Operator, end_pod, install_crds
 from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
@@ -156,8 +155,7 @@ def is_running(pod: dict[str, Any]) -> bool:
 
 def make_federation(hub: ControlPlane, hospital: ControlPlane, folder: Path, number: int = 0) -> Federation:
     for plane in (hub, hospital):
-        run_kubectl(plane, "apply", "-f", str(ROOT / "charts/common/files/crds"))
-        run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all", "--timeout=30s")
+        install_crds(plane)
     folder.mkdir()
     return Federation(hub, hospital, folder, number)
 

@@ -24,7 +24,7 @@ from fedward_protocol.pki import Authority, Identity, gateway_name
 from hack.federation.commands import kubectl_of
 from hack.federation.helm import roles
 from hack.kube.control_plane import ControlPlane, free_ports
-from hack.kube.waiting import wait_until
+from hack.kube.waiting import PATIENCE_S, wait_until
 
 ROOT = Path(__file__).resolve().parents[2]
 FEDERATION = "fed.example.org"
@@ -43,7 +43,9 @@ POLICY = {
 class Operator:
     """One process, its log and its metrics."""
 
-    def __init__(self, folder: Path, name: str, arguments: list[str], crash: tuple[str, int] | None) -> None:
+    def __init__(
+        self, folder: Path, name: str, arguments: list[str], crash: tuple[str, int] | None, variables: Mapping[str, str]
+    ) -> None:
         self.name, self.arguments = name, arguments
         self._port = free_ports(1)[0]
         self.log = folder / f"{name}.log"
@@ -51,7 +53,7 @@ class Operator:
         command = [sys.executable, "-m", *module, *arguments, f"--metrics=127.0.0.1:{self._port}"]
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
-                command, stdout=output, stderr=output, cwd=ROOT, env={**os.environ, "POD_NAME": name}
+                command, stdout=output, stderr=output, cwd=ROOT, env={**os.environ, **variables, "POD_NAME": name}
             )
 
     def get(self, path: str) -> str | None:
@@ -84,21 +86,31 @@ class Operator:
 
 
 class Federation:
-    """The hub and the hospitals of one test: namespaces, permissions, keys and operators."""
+    """The hub and the hospitals of one test: namespaces, permissions, keys and operators.
+
+    Attributes:
+        variables: added to the environment of the operators that start from now on.
+    """
 
     def __init__(self, hub: ControlPlane, hospital: ControlPlane, folder: Path, number: int) -> None:
-        self.hub, self.hospital, self.folder = hub, hospital, folder
+        self.hospital, self.folder = hospital, folder
         self.namespace, self.system = f"research-{number}", f"{HUB_NAMESPACE}-{number}"
         self.number = number
         self.running: list[Operator] = []
+        self.variables: Mapping[str, str] = {}
         self.authority, self._has_authority = Authority.create(FEDERATION, datetime.now(UTC)), False
-        self._hub_ca = folder / "hub-ca.pem"
-        self._hub_ca.write_text(hub.ca_pem)
+        self.hub_ca = folder / "hub-ca.pem"
+        self.hub_ca.write_text(hub.ca_pem)
+        self.hub_user = f"fedward-hub-{number}"
+        self.install_hub(hub)
+
+    def install_hub(self, hub: ControlPlane) -> None:
+        """Create what the hub's chart does in a cluster, which is the hub's from now on."""
+        self.hub = hub
         for name in (self.namespace, self.system):
             make(hub, "/api/v1/namespaces", {"metadata": {"name": name}})
-        self.hub_user = f"fedward-hub-{number}"
         for role in roles("hub"):
-            grant(hub, role, self.hub_user, self.system, number)
+            grant(hub, role, self.hub_user, self.system, self.number)
         # As the chart describes the hub for `fedward invite`.
         data = {"federation": FEDERATION, "address": "hub.example.org:443", "authority": "fedward-authority"}
         make(hub, f"/api/v1/namespaces/{self.system}/configmaps", {"metadata": {"name": "fedward-hub"}, "data": data})
@@ -181,7 +193,7 @@ class Federation:
             [
                 *("site", f"--site={name}", f"--namespace={name}", f"--federation={FEDERATION}"),
                 f"--kubeconfig={self.hospital.kubeconfig(f'operator-{name}')}",
-                *(f"--hub={self.hub_address}", f"--hub-ca={self._hub_ca}", f"--invitation={token}"),
+                *(f"--hub={self.hub_address}", f"--hub-ca={self.hub_ca}", f"--invitation={token}"),
                 *("--hub-server-name=localhost", "--trainer-image=example.org/trainer:1", "--gateway=gateway:8443"),
                 *more,
             ],
@@ -343,15 +355,22 @@ class Federation:
             if error.code != 404:
                 raise
 
-    def restart(self, operator: Operator, crash: tuple[str, int] | None = None) -> Operator:
+    def restart(self, operator: Operator, crash: tuple[str, int] | None = None, more: Sequence[str] = ()) -> Operator:
         """Restart an ended operator as the kubelet does, in the same pod."""
         assert operator.process.poll() is not None
-        return self._start(operator.name, operator.arguments, crash)
+        return self._start(operator.name, [*operator.arguments, *more], crash)
 
     def _start(self, name: str, arguments: list[str], crash: tuple[str, int] | None) -> Operator:
-        operator = Operator(self.folder, name, arguments, crash)
+        operator = Operator(self.folder, name, arguments, crash, self.variables)
         self.running.append(operator)
         return operator
+
+
+def install_crds(plane: ControlPlane, folder: Path = ROOT / "charts/common/files/crds") -> None:
+    """Apply CustomResourceDefinitions, and wait until they are served."""
+    kubectl = kubectl_of(plane)
+    kubectl(["apply", "--server-side", "-f", str(folder)])
+    kubectl(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
 
 
 def resource(kind: str, name: str, namespace: str | None, spec: object) -> dict:

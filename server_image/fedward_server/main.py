@@ -16,7 +16,7 @@ from fedward_protocol import logs, probes
 from fedward_protocol.pki import CertificateFolder
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import Server
 from fedward_server import events
 from fedward_server.connections import Clock, wait_for_change
@@ -148,7 +148,9 @@ def _check_plan(plan: Plan, history: list[events.AnyEvent]) -> None:
 
 def _attempt(state: JobState, attempt: int, plan: Plan, now: float) -> events.AttemptStarted | None:
     if attempt < state.attempt:
-        raise StartError(f"this is attempt {attempt}, and the job has been at attempt {state.attempt}")
+        text = f"this is attempt {attempt}, and the job has been at attempt {state.attempt}"
+        write_termination_message(f"{Reason.OLD_ATTEMPT}: {text}")  # a restored hub then starts the next one
+        raise StartError(text)
     if attempt == state.attempt:
         return None
     return events.AttemptStarted(at=now, attempt=attempt, plan=plan.digest())

@@ -9,10 +9,10 @@ import sys
 
 import pytest
 from hack.federation.commands import run_kubectl
-from hack.federation.operators import POLICY, ROOT, Federation, jobs
+from hack.federation.operators import POLICY, Federation, install_crds, jobs
 from hack.kube.build import MISSING, binaries
 from hack.kube.simulated import simulated_cluster
-from hack.kube.waiting import PATIENCE_S, wait_until
+from hack.kube.waiting import wait_until
 
 _numbers = itertools.count()
 
@@ -44,9 +44,7 @@ def hospital(tmp_path_factory):
 def with_crds(hub, hospital):
     """Both clusters with Fedward's CustomResourceDefinitions."""
     for plane in (hub, hospital):
-        run_kubectl(plane, "apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds"))
-        done = run_kubectl(plane, "wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s")
-        assert done.returncode == 0, done.stderr
+        install_crds(plane)
     return hub, hospital
 
 

@@ -1,25 +1,83 @@
-"""A hub is restored from `fedward dump`: its objects have new uids and no status."""
+"""A hub is restored from `fedward dump`: its objects have new uids and no status. The hospital's operator runs on."""
 
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
-from hack.federation.commands import fedward, run_kubectl
-from hack.federation.operators import GROUP, POLICY, end_pod, jobs, names, the_pod
+from hack.federation.commands import fedward, kubectl_of
+from hack.federation.operators import GROUP, POLICY, end_pod, install_crds, jobs, names, the_pod
+from hack.kube.api import Api
+from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
+from hack.link import Link
+from tests.cluster.invitations import Invitation
 
 from fedward_operator import naming
 
 pytestmark = pytest.mark.cluster
 
+NOWHERE = "127.0.0.1:0"
 
-def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_finished(federation):
-    hub, hospital, namespace = federation.hub, federation.hospital, federation.namespace
-    north = federation.invite("north", {**POLICY, "approval": "manual"})
-    operators = [federation.start_hub(), federation.start_site(north)]
+
+@pytest.fixture(params=["the same cluster", "an empty cluster"])
+def target(request, federation, tmp_path):
+    """The cluster that is restored into. The same one knows the deletions, an empty one has lower resource versions."""
+    before = federation.hub
+    if request.param == "the same cluster":
+        yield before
+        return
+    with simulated_cluster(tmp_path / "empty", "empty") as plane:
+        install_crds(plane)
+        federation.hub_ca.write_text(before.ca_pem + plane.ca_pem)
+        api, path = Api(before.admin_kubeconfig), f"/api/v1/namespaces/{federation.system}"
+        for number in range(500):  # a cluster that has been in use
+            api.request("PATCH", path, {"metadata": {"labels": {"n": str(number)}}}, "application/merge-patch+json")
+        yield plane
+        federation.hub = before
+
+
+@pytest.fixture
+def ingress(federation):
+    """The hub's address for sites."""
+    with Link(federation.hub.url.removeprefix("https://")) as link:
+        yield link
+
+
+def back_up(federation, site):
+    for name, word in (("done", "Completed"), ("brain", "startTime"), ("lost", "startTime")):
+        wait_until("a record", lambda n=name, w=word: w in str(federation.get(n)["metadata"].get("annotations")))
+    done = fedward(federation.hub, "dump", "-n", federation.system)
+    assert done.returncode == 0, done.stderr
+    backup = json.loads(done.stdout)
+    # The control plane is shared with other tests. One volume is missing from the backup.
+    is_own = re.compile(rf"\b({federation.namespace}|{federation.system}|{site})\b").search
+    own = [each for each in backup["items"] if is_own(str(each)) and "lost-aggregator" not in str(each)]
+    return json.dumps({**backup, "items": own})
+
+
+def lose_hub(federation, site):
+    kubectl, namespace = kubectl_of(federation.hub), federation.namespace
+    for lost in (
+        ("sjob,serviceaccount", "--all", "-n", naming.site_namespace(site)),
+        ("fjob,job,pod,pvc,cm,svc,secret,networkpolicy", "--all", "-n", namespace),
+        ("pv", *(f"{namespace}-{name}-aggregator" for name in ("done", "brain", "lost"))),
+        ("fsite", site),
+    ):
+        kubectl(["delete", "--ignore-not-found", *lost])
+
+
+def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_finished(federation, target, ingress):
+    hospital, namespace, token = federation.hospital, federation.namespace, federation.folder / "token"
+    invitation = Invitation(federation, "north")
+    north = invitation.site
+    token.write_text(invitation.token)
+    federation.make_hospital(north, {**POLICY, "approval": "manual"})
+    operator = federation.start_hub()
+    federation.start_invited_site(north, token, more=[f"--hub={ingress.address}"])
     federation.submit("done", [north])
-    end_pod(hub, the_pod(hub, namespace, "aggregator"), 0)
+    end_pod(federation.hub, the_pod(federation.hub, namespace, "aggregator"), 0)
     federation.wait_for("done", "Completed", "True")
     for name in ("brain", "lost"):
         federation.submit(name, [north])
@@ -27,43 +85,37 @@ def test_a_restored_job_continues_with_its_approval_and_a_finished_one_stays_fin
     federation.wait_for_site(state="Training")
     before = {name: federation.get(name)["status"] for name in ("done", "brain")}
     copy = federation.site_job("brain", north)["metadata"]["uid"]
-    for name, word in (("done", "Completed"), ("brain", "startTime"), ("lost", "startTime")):
-        wait_until("a record", lambda n=name, w=word: w in str(federation.get(n)["metadata"].get("annotations")))
+    backup = back_up(federation, north)
 
-    done = fedward(hub, "dump", "-n", federation.system)
-    assert done.returncode == 0, done.stderr
-    backup = json.loads(done.stdout)
-    # The control plane is shared with other tests. One volume is missing from the backup.
-    own = [each for each in backup["items"] if namespace in str(each) and "lost-aggregator" not in str(each)]
-    (federation.folder / "hub.json").write_text(json.dumps({**backup, "items": own}))
-
-    for operator in operators:
-        operator.kill()
-    volumes = [f"{namespace}-{name}-aggregator" for name in ("done", "brain", "lost")]
-    for lost in (
-        ("sjob", "--all", "-n", naming.site_namespace(north)),
-        ("fjob,job,pod,pvc,cm,svc,secret,networkpolicy", "--all", "-n", namespace),
-        ("pv", *volumes),
-    ):
-        assert run_kubectl(hub, "delete", "--ignore-not-found", *lost).returncode == 0
-    restore = ("apply", "--server-side", "--force-conflicts", "-f", str(federation.folder / "hub.json"))
-    restored = run_kubectl(hub, *restore)
-    assert restored.returncode == 0, restored.stderr
-    for operator in operators:
-        federation.restart(operator)
+    operator.kill()
+    ingress.target = NOWHERE
+    ingress.cut()
+    lose_hub(federation, north)
+    if target is not federation.hub:
+        federation.install_hub(target)
+    kubectl_of(target)(["apply", "--server-side", "--force-conflicts", "-f", "-"], backup)
+    federation.restart(operator, more=[f"--kubeconfig={target.kubeconfig(federation.hub_user)}"])
+    ingress.target = target.url.removeprefix("https://")
+    token.write_text(Invitation(federation, "north").token)
 
     federation.wait_for("lost", "Running", "False", "VolumeMissing")
     federation.wait_for("done", "Completed", "True")
+    seen = wait_until(
+        "the hospital has the next attempt",
+        lambda: federation.site_job("brain", north),
+        is_it=lambda part: part["spec"]["attempt"] == 2,
+    )
+    assert seen["metadata"]["uid"] == copy
     wait_until("the next attempt", lambda: jobs(hospital, north), is_it=lambda it: [each[-2:] for each in it] == ["-2"])
     federation.wait_for_site(state="Training")
-    assert federation.site_job("brain", north)["metadata"]["uid"] == copy
     for name, status in before.items():
         kept = ("planDigest", "completionTime", "startTime", "round")
         assert [federation.get(name)["status"].get(each) for each in kept] == [status.get(each) for each in kept]
-    assert the_pod(hub, namespace, "aggregator")["metadata"]["name"].startswith("brain-aggregator-2")
-    assert len(names(hub, f"/api/v1/namespaces/{namespace}/pods")) == 1
+    assert the_pod(target, namespace, "aggregator")["metadata"]["name"].startswith("brain-aggregator-2")
+    assert len(names(target, f"/api/v1/namespaces/{namespace}/pods")) == 1
     claims = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
-    assert names(hub, claims) == ["brain-aggregator", "done-aggregator"]
+    assert names(target, claims) == ["brain-aggregator", "done-aggregator"]
 
-    hub.request("DELETE", f"{GROUP}/namespaces/{namespace}/federatedjobs/done")
-    wait_until("its volume goes with it", lambda: names(hub, claims) == ["brain-aggregator"])
+    target.request("DELETE", f"{GROUP}/namespaces/{namespace}/federatedjobs/done")
+    wait_until("its volume goes with it", lambda: names(target, claims) == ["brain-aggregator"])
+    wait_until("and its SiteJob", lambda: len(names(hospital, f"{GROUP}/namespaces/{north}/sitejobs")) == 2)

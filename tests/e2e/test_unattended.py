@@ -1,4 +1,4 @@
-"""A federation without an engineer: jobs share hospitals, and a program is repaired."""
+"""A federation without an engineer: jobs share hospitals, a program is repaired, and the hub is restored."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from fedward_operator import naming
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
 SITES = ("north", "south")
-PROGRAMS = ("process/toy_program.py", "e2e/unreliable_program.py")
+PROGRAMS = ("process/toy_program.py", "e2e/pausing_program.py", "e2e/unreliable_program.py")
 
 
 @pytest.fixture
@@ -69,3 +69,50 @@ def test_a_job_survives_a_failing_and_then_a_hanging_program(federation, apply):
     assert hospital.kubectl("get", "sjob", name, "-n", "north", "-o", "jsonpath={.status.restarts}") == "1"
     log = hospital.kubectl("logs", "-n", "north", "-c", "trainer", "--tail=-1", "-l", f"{naming.LABEL_SITE_JOB}={name}")
     assert 'unreliable_program.py", line 25 in work' in log
+
+
+def test_a_hub_that_is_lost_during_a_job_is_restored_and_makes_the_same_model(
+    federation, manual_approval, apply, tmp_path
+):
+    hub, pause = federation.hub, federation.folder / "data/north/pause"
+
+    def start(name):
+        apply(name, "pausing_program.py")
+        for site in SITES:
+            manual_approval(name, site)
+
+    start("undisturbed")
+    completes(federation, "undisturbed")
+    pause.touch()
+    start("interrupted")
+    federation.wait_for_round("interrupted", 2)
+    disks = hub.kubectl("get", "pvc", "-n", RESEARCH, "-o", "jsonpath={.items[*].spec.volumeName}").split()
+    backup, values = tmp_path / "hub.json", tmp_path / "values.yaml"
+    backup.write_text(federation.fedward(hub, "dump"))
+    values.write_text(hub.command("helm", "get", "values", "fedward", "-n", "fedward", "-o", "yaml"))
+
+    # Only the disks survive, and the definitions, which a site in the hub's cluster uses.
+    hub.command("helm", "uninstall", "fedward", "-n", "fedward", "--wait")
+    hub.kubectl("delete", "namespace", "fedward")
+    hub.kubectl("delete", "fsite", "--all")
+    hub.kubectl("delete", "pv", *disks, "--wait=false")  # first, or the provisioner would erase them once released
+    hub.kubectl("delete", "namespace", RESEARCH, *map(naming.site_namespace, federation.sites))
+    hub.kubectl("delete", "pv", *disks, "--ignore-not-found")
+    pause.unlink()
+
+    federation.install_hub("-f", str(values))
+    scale = ("scale", "deployment/fedward-hub-operator", "-n", "fedward")
+    hub.kubectl(*scale, "--replicas=0")
+    operators = ("get", "pod", "-n", "fedward", "-l", "fedward.io/component=hub-operator", "-o", "name")
+    wait_until("the operator has stopped", lambda: not hub.kubectl(*operators))
+    hub.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(backup))
+    hub.kubectl(*scale, "--replicas=1")
+    for site in federation.sites:
+        federation.upgrade_site(site, "-f", str(federation.invite(site)))
+    federation.wait_until_connected()
+
+    completes(federation, "interrupted")
+    assert [federation.status(name)["attempt"] for name in ("undisturbed", "interrupted")] == [1, 2]
+    for name in ("undisturbed", "interrupted"):
+        federation.fedward(hub, "report", name, "-n", RESEARCH, "--out", str(tmp_path / name))
+    assert len({(tmp_path / name / "model.safetensors").read_bytes() for name in ("undisturbed", "interrupted")}) == 1

@@ -46,6 +46,8 @@ _MAX_RETRY_PLAN_S = 30.0
 _RETRY_EXPIRY_S = 60.0
 _TRAINERS_END_S = 60.0
 """After a job's end its trainers end by themselves. Those that missed it would try to connect for ever."""
+_MOST_MISSED_ATTEMPTS = 1000
+"""A site must not be able to use up a job's attempts with one report."""
 _MAX_LOGGING_S = 25 * 3600
 """An expired job stays until it is logged, but not longer than this."""
 
@@ -62,14 +64,28 @@ def decide(seen: Observed) -> Decision:
     repeats = False
     if seen.aggregator is not None and (seen.aggregator.complete or seen.aggregator.failed):
         ended = _ended(seen, seen.aggregator)
-        has_lost_masks = ended.why is not None and ended.why.reason == Reason.MASKS_LOST
-        repeats = has_lost_masks and seen.aggregator.attempt <= seen.spec.backoff_limit
+        reason = ended.why.reason if ended.why else None
+        has_lost_masks = reason == Reason.MASKS_LOST and seen.aggregator.attempt <= seen.spec.backoff_limit
+        repeats = has_lost_masks or (reason == Reason.OLD_ATTEMPT and _is_restored(seen))
         if not repeats:
             return ended
     if seen.spec.suspend:
         why = Problem("Suspended", "spec.suspend is true; set it to false to resume from the last checkpoint")
         return Decision(Stage.SUSPENDED, attempt, why)
-    return _run(seen, attempt, resumes=repeats or conditions.holds(before, "Suspended"))
+    reached = _attempt_reached(seen, attempt)
+    return _run(seen, reached, resumes=repeats or reached > attempt or conditions.holds(before, "Suspended"))
+
+
+def _is_restored(seen: Observed) -> bool:
+    return "jobUid" in seen.status
+
+
+def _attempt_reached(seen: Observed, attempt: int) -> int:
+    """Return the job's last attempt. After a restore, sites know of those that began since the backup."""
+    if not _is_restored(seen):
+        return attempt
+    reported = [part.answered for site, part in seen.site_jobs.items() if site not in seen.revoked]
+    return max([attempt, *(each for each in reported if each <= attempt + _MOST_MISSED_ATTEMPTS)])
 
 
 def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:

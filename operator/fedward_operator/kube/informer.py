@@ -62,10 +62,15 @@ class Cache(Generic[View]):
     def of(self, owner: Hashable) -> list[View]:
         return [self._views[key] for key in sorted(self._index.get(owner, ()))]
 
-    def put(self, item: Object) -> None:
-        """Store an object, unless a newer version is known."""
+    def versions(self) -> dict[Key, int]:
+        """Return the known versions. A list that begins now is newer than these, even if its numbers are lower."""
+        return dict(self._versions)
+
+    def put(self, item: Object, outdated: Mapping[Key, int] | None = None) -> None:
+        """Store an object, unless a newer version is known; `outdated` are the versions from before its list."""
         key, version = key_of(item), int(item["metadata"]["resourceVersion"])
-        if self._versions.get(key, -1) >= version:
+        known = self._versions.get(key, -1)
+        if known == version or (known > version and known != (outdated or {}).get(key)):
             return
         try:
             view = self._view(item)
@@ -87,10 +92,10 @@ class Cache(Generic[View]):
         if view is not None:
             self._changed(key, view)
 
-    def keep_only(self, keys: Iterable[Key], version: int) -> None:
+    def keep_only(self, keys: Iterable[Key], version: int, outdated: Mapping[Key, int] | None = None) -> None:
         """Remove what is missing in a list of this version, except newer objects."""
         for key in self._versions.keys() - set(keys):
-            if self._versions[key] <= version:
+            if self._versions[key] <= version or self._versions[key] == (outdated or {}).get(key):
                 self.drop(key)
 
     def _remove(self, key: Key) -> View | None:
@@ -135,19 +140,20 @@ class Informer:
                     continue
                 version = await self._watch(version)
             except (ApiError, UnavailableError) as error:
-                if isinstance(error, ApiError) and error.code == 410:
-                    version = None
+                # The cluster may be restored meanwhile. A resumed watch would then repeat the deletions from before
+                # that, or wait silently for a version that a new cluster has not reached.
+                version = None
                 await self._wait(error)
 
     async def _list(self) -> str:
         keys: set[Key] = set()
-        listed = ""
+        listed, outdated = "", self.cache.versions()
         async for items, version in self._client.pages(self.kind, self._namespace, self._selector):
             listed = version
             for item in items:
                 keys.add(key_of(item))
-                self.cache.put(item)
-        self.cache.keep_only(keys, int(listed))
+                self.cache.put(item, outdated)
+        self.cache.keep_only(keys, int(listed), outdated)
         self.synced.set()
         return listed
 

@@ -63,8 +63,7 @@ def _is_copy_of(source: SiteJobView, copy: SiteJobView) -> bool:
     if source.uid == copy.hub_uid:
         return True
     names = (source.spec.keys() | copy.spec.keys()) - set(MUTABLE_OF_SITE_JOB)
-    is_same = "planDigest" in names and all(source.spec.get(name) == copy.spec.get(name) for name in names)
-    return is_same and source.spec["attempt"] >= copy.spec["attempt"]
+    return "planDigest" in names and all(source.spec.get(name) == copy.spec.get(name) for name in names)
 
 
 class Mirror:
@@ -85,11 +84,11 @@ class Mirror:
         elif source is not None:
             current = (source.uid, source.generation, source.turn)
             if copy is None or (copy.hub_uid, copy.hub_generation, copy.turn) != current:
-                await self._copy_spec(source)
+                await self._copy_spec(source, copy)
             elif copy.status.get("observedGeneration") == copy.generation:
                 await self._copy_status(source, copy)
 
-    async def _copy_spec(self, source: SiteJobView) -> None:
+    async def _copy_spec(self, source: SiteJobView, copy: SiteJobView | None) -> None:
         labels = {name: value for name, value in source.labels.items() if name.startswith("fedward.io/")}
         annotations = {naming.HUB_UID: source.uid, naming.HUB_GENERATION: str(source.generation)}
         metadata = {
@@ -98,7 +97,9 @@ class Mirror:
             "labels": labels | {naming.LABEL_SIDE: "site"},
             "annotations": annotations | (source.turn.annotations if source.turn else {}),
         }
-        manifest = kinds.SITE_JOB.manifest(metadata, spec=source.spec)
+        # A hub's backup may be of an earlier attempt. The hub reads ours in the status, and continues after it.
+        attempt = max(source.spec["attempt"], copy.spec["attempt"] if copy else 0)
+        manifest = kinds.SITE_JOB.manifest(metadata, spec={**source.spec, "attempt": attempt})
         self._caches.site_jobs.put(await self._client.apply(kinds.SITE_JOB, manifest))
 
     async def _copy_status(self, source: SiteJobView, copy: SiteJobView) -> None:

@@ -1,7 +1,7 @@
 """What a FederatedJob keeps through a backup."""
 
 import pytest
-from tests.unit.operator.hub.factories import KEY, UID, SimulatedJob, aggregator, pod, progress, site_jobs
+from tests.unit.operator.hub.factories import KEY, UID, SimulatedJob, aggregator, pod, progress, site_job, site_jobs
 
 from fedward_operator import naming
 from fedward_operator.hub.backup import job_uid, read_record, record_of, restored_status
@@ -48,3 +48,22 @@ def test_a_job_on_an_empty_volume_says_so():
     job.status = restored_status(read_record(restored(job.status)))
     job.after(60, aggregator=aggregator(2), pods=[pod(attempt=2)], progress=progress("Waiting", 0, attempt=2))
     assert job.condition("Running") == ("False", "VolumeMissing")
+
+
+@pytest.mark.parametrize(("answered", "attempt"), [(1, 2), (2, 2), (4, 5), (1_000_000, 2)])
+def test_a_job_that_was_resumed_after_its_backup_continues_after_the_attempt_of_its_sites(answered, attempt):
+    job = trained()
+    parts = site_jobs(site_job("north", 2, answered, "Training"), attempt=2)
+    assert job.after(1, aggregator=aggregator(), site_jobs=parts).status["attempt"] == 1, "only after a restore"
+    job.status = restored_status(read_record(restored(job.status)))
+    for _ in range(2):
+        assert job.after(1, site_jobs=parts).status["attempt"] == attempt
+
+
+def test_a_job_whose_journal_is_of_a_later_attempt_than_its_backup_tries_the_next_one():
+    job = trained()
+    job.status = restored_status(read_record(restored(job.status)))
+    ended = {"exitCode": 3, "message": "OldAttempt: this is attempt 2, and the job has been at attempt 3"}
+    refused = pod("Failed", 2, containerStatuses=[{"state": {"terminated": ended}}])
+    job.after(60, aggregator=aggregator(2, failed=("PodFailurePolicy", "")), pods=[refused])
+    assert (job.status["attempt"], job.condition("Failed")) == (3, ("False", "NotFailed"))

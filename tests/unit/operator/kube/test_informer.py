@@ -67,6 +67,26 @@ async def test_after_a_gap_changes_are_found_by_a_new_list():
         assert sorted(set(found.changes)) == ["changed", "gone", "new", "other"]
 
 
+@pytest.mark.parametrize("is_new_cluster", [False, True])
+@simulated_time
+async def test_objects_that_were_restored_during_a_gap_are_never_seen_missing(is_new_cluster):
+    source = Collection()
+    source.put(*"abcabcabc")
+    async with observed_informer(source) as found:
+        await found.informer.synced.wait()
+        source.fault = during(0, 100, ApiError(401, "Unauthorized", "Unauthorized"))
+        await asyncio.sleep(90)
+        found.changes.clear()
+        source.delete(*"abc")
+        if is_new_cluster:
+            source.version, source.history = 0, []
+        source.put("a", "b")
+        await asyncio.sleep(30)
+
+        assert found.is_current()
+        assert sorted(found.changes) == ["a", "b", "c"]
+
+
 @pytest.mark.parametrize(
     "error",
     [

@@ -303,6 +303,16 @@ async def test_a_copy_is_deleted_with_the_hubs_site_job(caches, hub_job):
     assert await mirror(caches) == ([], [("delete", "SiteJob", "copy")])
 
 
+@pytest.mark.parametrize(("restored", "attempt"), [(1, 3), (4, 4)])
+async def test_a_copy_outlives_a_restore_of_the_hub_even_from_the_backup_of_an_earlier_attempt(
+    caches, restored, attempt
+):
+    caches.site_jobs.put(copy() | {"spec": {"attempt": 3, "planDigest": "d"}})
+    caches.hub_jobs.put(at_hub(uid="hub-2", spec={"attempt": restored, "planDigest": "d", "suspend": True}))
+    _, ((verb, _, manifest),) = await mirror(caches)
+    assert (verb, manifest["spec"]) == ("apply", {"attempt": attempt, "planDigest": "d", "suspend": True})
+
+
 def failed_pod(created="2026-03-04T11:00:00Z", **status):
     metadata = {"name": "p", "creationTimestamp": created, "ownerReferences": [{"uid": JOB.uid, "controller": True}]}
     return view_pod({"metadata": metadata, "status": {"phase": "Failed", **status}}, is_private=True)
