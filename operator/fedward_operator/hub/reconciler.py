@@ -126,13 +126,14 @@ class HubReconciler:
     async def _keep_record(self, owner: Owner, job: Manifest) -> float | None:
         """Update the annotation that a backup needs; return when to try again if other work comes first."""
         metadata = job["metadata"]
+        record = backup.record_of(job, owner.uid)
+        if record in (None, metadata.get("annotations", {}).get(naming.RECORD)):
+            return None
         if self._writer.is_busy():
             return _RETRY_RECORD_S
-        record = backup.record_of(job, owner.uid)
-        if record not in (None, metadata.get("annotations", {}).get(naming.RECORD)):
-            # The uid is a precondition: a new job of this name must not get the record.
-            changes = {"metadata": {"uid": owner.object_uid, "annotations": {naming.RECORD: record}}}
-            self._caches.jobs.put(await self._client.patch(kinds.FEDERATED_JOB, *owner.key, changes))
+        # The uid is a precondition: a new job of this name must not get the record.
+        changes = {"metadata": {"uid": owner.object_uid, "annotations": {naming.RECORD: record}}}
+        self._caches.jobs.put(await self._client.patch(kinds.FEDERATED_JOB, *owner.key, changes))
         return None
 
     async def _recover(self, owner: Owner, before: Manifest, record: backup.Record) -> None:
