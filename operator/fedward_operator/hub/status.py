@@ -95,6 +95,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         start_time = start_time or conditions.show_time(seen.now)
     elif stage is Stage.SUSPENDED:
         start_time = None
+    evaluated_round = _evaluated_round(progress, before)
+    is_untrained = evaluated_round == 0 and seen.rounds > 0
     findings = list(_findings(seen, decision, standing, sites))
     document: Status = {
         "observedGeneration": seen.generation,
@@ -108,8 +110,8 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
         "progress": f"{current_round}/{seen.rounds}" if seen.sites or seen.spec.rounds.count is not None else "",
         "choices": seen.notes.choices or None,
         "metrics": metrics,
-        "score": (metrics or {}).get(evaluation_of(seen.spec).metric),
-        "evaluatedRound": _evaluated_round(progress, before),
+        "score": None if is_untrained else (metrics or {}).get(evaluation_of(seen.spec).metric),
+        "evaluatedRound": evaluated_round,
         "model": _model(progress) or before.get("model"),
         "participation": f"{_count(sites, stage)}/{len(sites)}" if seen.sites is not None else "",
         "state": state,

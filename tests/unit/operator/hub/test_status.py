@@ -84,6 +84,14 @@ def test_the_score_has_the_round_of_its_model_also_after_the_end(evaluated):
     assert job.status.get("evaluatedRound") == ended.status.get("evaluatedRound") == evaluated
 
 
+@pytest.mark.parametrize(("rounds", "evaluated", "score"), [(5, 0, None), (5, 1, 0.1), (0, 0, 0.1)])
+def test_the_untrained_model_has_no_score_unless_the_job_only_evaluates(rounds, evaluated, score):
+    observed = progress("Training", 1, metrics={"dice": 0.1})
+    observed.evaluated_round = evaluated
+    status = SimulatedJob().after(10, **RUNNING | {"progress": observed, "spec": spec(rounds={"count": rounds})}).status
+    assert (status.get("score"), status["metrics"]) == (score, {"dice": 0.1})
+
+
 @pytest.mark.parametrize(("direction", "warns"), [("maximize", True), ("minimize", False)])
 def test_a_direction_that_contradicts_the_metric_has_a_warning(direction, warns):
     metric = {"spec": spec(evaluation={"metric": "hd95", "direction": direction})}
