@@ -283,7 +283,9 @@ class SitePolicySpec(Resource):
         None, description="PriorityClass of trainers; replaces the one that a job requests"
     )
     queue: LabelValue | None = Field(
-        None, min_length=1, description="Kueue LocalQueue that admits trainers. A change restarts running trainers"
+        None,
+        min_length=1,
+        description="Kueue LocalQueue that admits trainers and inspections. A change restarts running trainers",
     )
     trainer_labels: Labels | None = Field(
         None, description="Labels of trainers' Jobs and pods. A change restarts running trainers"

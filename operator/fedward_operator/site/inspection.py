@@ -132,6 +132,8 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
 
 
 def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _Step:
+    if job.suspended:
+        return _Step(_in_progress(before, "Waiting"))
     pods = seen.pods.get(job.uid, ())
     problem, left = diagnose(pods, seen.not_created.get(job.uid)), None
     if problem is None and not any(pod.phase in ("Running", "Succeeded") for pod in pods):

@@ -190,13 +190,18 @@ def trainer_job(
     manifest = _owned(kinds.JOB, naming.trainer_job(owner.name, job.attempt), owner, labels, settings, spec=spec)
     if restarts:
         manifest["metadata"]["labels"][naming.LABEL_RESTARTS] = str(restarts)
-    if policy.queue is not None:
-        manifest["metadata"]["labels"][naming.LABEL_QUEUE] = policy.queue
-        spec["suspend"] = True  # so that it does not bypass the queue while Kueue's webhook is away
+    _enqueue(manifest, policy)
     if policy.trainer_annotations:
         manifest["metadata"]["annotations"] = dict(policy.trainer_annotations)
         pod["metadata"]["annotations"] |= policy.trainer_annotations
     return manifest
+
+
+def _enqueue(job: Manifest, policy: SitePolicySpec) -> None:
+    """Leave a Job's start to Kueue, if the policy names a queue. Some clusters refuse any Job without one."""
+    if policy.queue is not None:
+        job["metadata"]["labels"][naming.LABEL_QUEUE] = policy.queue
+        job["spec"]["suspend"] = True  # so that it does not bypass the queue while Kueue's webhook is away
 
 
 def _program_environment(job: SiteJobSpec, admitted: Admitted, restarts: int) -> Iterator[Manifest]:
@@ -366,7 +371,9 @@ def inspection_job(
         "podFailurePolicy": failure_policy({INSPECTION: REFUSED}),
         "template": pod,
     }
-    return _owned(kinds.JOB, naming.inspection_job(dataset.name, basis), owner, labels, settings, spec=spec)
+    manifest = _owned(kinds.JOB, naming.inspection_job(dataset.name, basis), owner, labels, settings, spec=spec)
+    _enqueue(manifest, policy)
+    return manifest
 
 
 def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSettings) -> list[Manifest]:

@@ -474,7 +474,7 @@ spec:
                 pattern: ^[a-z0-9]([-a-z0-9.]{0,251}[a-z0-9])?$
               queue:
                 type: string
-                description: Kueue LocalQueue that admits trainers. A change restarts running trainers
+                description: Kueue LocalQueue that admits trainers and inspections. A change restarts running trainers
                 pattern: ^([A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?)?$
                 minLength: 1
               trainerLabels:

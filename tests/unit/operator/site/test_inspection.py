@@ -219,3 +219,11 @@ def test_the_hub_sees_only_what_the_policy_shares():
     offer = offer_of(rules, {"a": 7, "b": 8, "c": 6, "e": 5})
     assert (offer["datasets"], offer["cases"]) == (["b", "c", "d", "e"], {"c": 6})
     assert BRATS.share == "name"
+
+
+def test_an_inspection_that_waits_in_the_hospitals_queue_has_not_failed_to_start():
+    reasons = [
+        decide(seen(jobs=[replace(job(created=3600), suspended=is_queued)])).results[0].reason
+        for is_queued in (True, False)
+    ]
+    assert reasons == ["Waiting", "NotStarted"]
