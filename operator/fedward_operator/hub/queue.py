@@ -140,5 +140,9 @@ def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str]
             text = f"the job cannot reach its quorum of {quorum}, because it was declined by {', '.join(declined)}"
             return Problem("WaitingForAdmission", text)
         return Problem("WaitingForAdmission", f"{count}; waiting for {', '.join(against)}")
-    places = [f"place {part.position} in the queue of {site}" for site, part in answered.items() if part.position]
+    places = [
+        f"place {part.position} in the queue of {site}" if part.position else f"in the queue of {site}"
+        for site, part in answered.items()
+        if part.position or part.reason == "WaitingForTurn"  # a site of 0.2 reports no place
+    ]
     return Problem("WaitingForTurn", "; ".join(places)) if places else None
