@@ -58,11 +58,16 @@ def csv_text(rows: Iterable[Iterable[object]]) -> str:
 def requote(text: str) -> str:
     """Return another program's CSV with its text protected; numbers and protected cells stay as they are."""
     csv.field_size_limit(max(len(text), csv.field_size_limit()))
+    return copied_csv(csv.reader(io.StringIO(text)))
+
+
+def copied_csv(rows: Iterable[Iterable[str]]) -> str:
+    """Return cells that were read from a table as CSV, protected as by `requote`."""
 
     def protect(value: str) -> object:
         return value if value.startswith("'") or _NUMBER.fullmatch(value) else cell(value)
 
-    return _write(map(protect, row) for row in csv.reader(io.StringIO(text)))
+    return _write(map(protect, row) for row in rows)
 
 
 def _write(rows: Iterable[Iterable[object]]) -> str:

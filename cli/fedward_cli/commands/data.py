@@ -18,6 +18,10 @@ PatientPattern = Annotated[
     str | None,
     typer.Option(metavar="REGEX", help="Its first group is the patient in a case's name, as in data.patientPattern."),
 ]
+Targets = Annotated[
+    list[str] | None,
+    typer.Option("--target", metavar="COLUMN", help="Read classes from this column of labels.csv. Can be repeated."),
+]
 Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases in memory at a time.")]
 
 
@@ -32,6 +36,13 @@ def import_dicom(
     out: Annotated[Path | None, typer.Argument(help="The data set: a new folder, or an earlier import's.")] = None,
     rules: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Which series are channels, and which structures are labels.")
+    ] = None,
+    labels: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="A CSV table of classes by patient ID or accession number.")
+    ] = None,
+    targets: Annotated[
+        list[str] | None,
+        typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
     ] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only list series and structures, as a draft of the rules.")
@@ -52,7 +63,7 @@ def import_dicom(
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
     retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
 ) -> None:
-    """Turn DICOM with SEG or RTSTRUCT contours into a data set. Exits with 1 if something could not be imported.
+    """Turn DICOM with contours or a table of classes into a data set. Exits with 1 if something is not imported.
 
     Run it again to resume, or to add new studies. Faces and burnt-in text are not removed.
     """
@@ -65,7 +76,8 @@ def import_dicom(
 
     origin = Origin(source, studies, token_file, ca_file, retries)
     with _progress() as progress:
-        text, is_complete = run_import(origin, None if dry_run else out, rules, state, workers, progress)
+        folder = None if dry_run else out
+        text, is_complete = run_import(origin, folder, rules, state, workers, progress, labels, targets or ())
     typer.echo(text)
     if not is_complete:
         raise typer.Exit(FAILED)
@@ -81,20 +93,22 @@ def check(
     ] = None,
     html_cases: Annotated[int, typer.Option(min=1, help="Cases of each data set on that page.")] = 12,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 on warnings too.")] = False,
+    targets: Targets = None,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
 ) -> None:
     """Show what a data set holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
     from fedward_cli.data.check import check_folders
-    from fedward_cli.data.options import data_section
+    from fedward_cli.data.options import data_section, wanted_targets
     from fedward_cli.data.page import write_page
     from fedward_cli.data.text import check_text
 
     if html and (html.suffix.lower() not in (".html", ".htm") or html.is_dir() or not html.parent.is_dir()):
         raise InputError(f"--html {html}: name a file that ends in .html, in a folder that exists")
     with _progress() as progress:
-        report = check_folders(folders, data_section(layout, patient_pattern), threads, progress)
+        section = data_section(layout, patient_pattern)
+        report = check_folders(folders, section, threads, progress, wanted_targets(targets or ()))
     typer.echo(report.json() if as_json else check_text(report))
     if html:
         write_page(html, report, html_cases)
@@ -115,6 +129,7 @@ def split(
     ] = None,
     test: Annotated[float, typer.Option(metavar="SHARE", help="Share of all patients to hold out in OUT/test.")] = 0.0,
     seed: Annotated[int, typer.Option(help="Another seed gives another split.")] = 0,
+    targets: Targets = None,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
@@ -135,6 +150,7 @@ def split(
             shares=weights,
             test=test,
             seed=seed,
+            targets=targets or (),
             patient_pattern=patient_pattern,
             layout=layout,
             threads=threads,

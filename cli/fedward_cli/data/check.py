@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets.columns import ColumnMissingError
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey, survey
-from fedward_protocol.datasets.comparison import Difference, compare_sites
+from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.datasets.comparison import Difference, compare_sites, listed
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -26,6 +28,7 @@ class Report:
     data: Data
     surveys: dict[Path, Survey]
     differences: list[Difference]
+    targets: Wanted = field(default_factory=dict)
 
     @property
     def problems(self) -> int:
@@ -40,7 +43,13 @@ class Report:
         return json.dumps({"datasets": datasets, "differences": list(map(asdict, self.differences))}, indent=2)
 
 
-def check_folders(folders: Sequence[Path], data: Data, threads: int = 1, progress: Progress = no_progress) -> Report:
+def check_folders(
+    folders: Sequence[Path],
+    data: Data,
+    threads: int = 1,
+    progress: Progress = no_progress,
+    targets: Wanted | None = None,
+) -> Report:
     """Survey each folder; one that is refused as a whole has that as its problem.
 
     Raises:
@@ -51,13 +60,16 @@ def check_folders(folders: Sequence[Path], data: Data, threads: int = 1, progres
     surveys = {}
     for folder in dict.fromkeys(folders):
         try:
-            surveys[folder] = survey(folder, data, threads=threads, progress=partial(progress, f"reading {folder}"))
+            advance = partial(progress, f"reading {folder}")
+            surveys[folder] = survey(folder, data, threads=threads, targets=targets, any_task=True, progress=advance)
         except RefusedError as refused:
             message, _, advice = refused.detail.partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"
+            if isinstance(refused, ColumnMissingError):
+                message += f", only {listed(refused.columns, 20)}"
             surveys[folder] = Survey(Inspection(), None, [], [Notice(refused.reason, 0, message, remedy, ())])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
-    return Report(data, surveys, compare_sites(statistics))
+    return Report(data, surveys, compare_sites(statistics, list(targets or ())), targets or {})
 
 
 def _document(folder: Path, found: Survey) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from shlex import quote
 
 from fedward_cli.errors import visible
 from fedward_imaging.dicom.errors import DicomError
@@ -25,10 +26,13 @@ def import_text(report: Report, out: Path) -> str:
         f"  cases     {changes or 'none in this source; --dry-run lists its series'}",
         f"  channels  {', '.join(report.channels)}",
         f"  labels    {', '.join(f'{value} {name}' for name, value in report.labels.items()) or 'none'}",
+        *(f"  target    {line}" for line in _targets(report)),
         f"  state     {report.state} has mapping.csv and findings.csv",
         "Keep the state away from trainers. Faces and burnt-in text are not removed.",
     ]
-    if report.labelled:
+    if report.classes:
+        lines.append(f"Next: fedward data check {out} {' '.join(f'--target {quote(name)}' for name in report.classes)}")
+    elif report.labelled:
         lines.append(f"Next: fedward data check {out}")
     return "\n".join(map(visible, lines))
 
@@ -44,7 +48,7 @@ def draft_text(inventory: Inventory, rules: Rules, report: Report) -> str:
         comments += [
             f'{count:7}  "{name}" -> {_label(name, rules)}' for name, count in inventory.structures.most_common()
         ]
-    comments += ["", *_findings(report), f"The rules below give {_totals(report)}."]
+    comments += ["", *_findings(report), f"The rules below give {_totals(report)}.", *_targets(report)]
     lines = [f"# {visible(comment)}".rstrip() for comment in comments]
     for key, value in rules.model_dump(mode="json", by_alias=True, exclude_defaults=True).items():
         if isinstance(value, dict) and value:
@@ -94,7 +98,15 @@ def _label(structure: str, rules: Rules) -> str:
         return "several labels"
 
 
+def _targets(report: Report) -> Iterator[str]:
+    for target, counts in report.classes.items():
+        classes = ", ".join(f"{name} ({count})" for name, count in sorted(counts.items()) if name) or "no class"
+        yield f"{target}: {classes}; {counts['']} unknown" if counts[""] else f"{target}: {classes}"
+
+
 def _totals(report: Report) -> str:
+    if report.classes and not report.labelled:
+        return f"{report.unlabelled} cases of {report.patients} patients"
     return f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
 
 

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
 from fedward_cli.data.import_text import draft_text, import_text, refusal_lines
+from fedward_cli.data.options import wanted_targets
 from fedward_cli.data.pacs_files import read_studies, read_token
 from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
+from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.run import import_dicom, preview
 from fedward_imaging.importing.sources import export_of, list_sources
@@ -42,6 +44,8 @@ def run_import(
     state: Path | None,
     workers: int | None,
     progress: Progress,
+    labels: Path | None = None,
+    targets: Sequence[str] = (),
 ) -> tuple[str, bool]:
     """Import, or without `out` draft rules. Return the text to print, and whether all went well."""
     rules = load_rules(rules_file) if rules_file else None
@@ -51,17 +55,32 @@ def run_import(
     try:
         if out is not None:
             check_places(origin.path, out, state)
+        table = _table(labels, targets, out)
         sources = _sources(origin, state, report, progress)
         if out is None:
-            inventory, rules = preview(sources, rules, workers, report, progress)
+            inventory, rules = preview(sources, rules, workers, report, progress, table)
             return draft_text(inventory, rules, report), True
-        import_dicom(sources, out, rules, state, workers, report, progress)
+        import_dicom(sources, out, rules, state, workers, report, progress, table)
     except CannotImportError as error:
         raise InputError("\n".join([str(error), *refusal_lines(report)])) from None
     except sqlite3.DatabaseError as error:
         raise InputError(f"{error}; free space in {state} and in TMPDIR, or restore the state") from None
     has_cases = report.changes.total() > report.changes["removed"]
     return import_text(report, out), has_cases and not report.problems.places
+
+
+def _table(labels: Path | None, targets: Sequence[str], out: Path | None) -> HospitalTable | None:
+    if labels is None and not targets:
+        return None
+    if labels is None or not targets:
+        raise InputError("--labels and --target need each other: give the table, and each of its columns to import")
+    if not labels.is_file():
+        raise InputError(f"--labels {labels}: there is no such file")
+    if out is not None and labels.resolve().is_relative_to(out.resolve()):
+        raise InputError(f"--labels {labels}: has identifiers, and trainers can read all of {out}; move it elsewhere")
+    if labels.suffix.lower() in (".xlsx", ".xls", ".ods"):
+        raise InputError(f"--labels {labels}: a spreadsheet's own format is not read; save the sheet as CSV")
+    return read_hospital_table(labels, list(wanted_targets(targets)))
 
 
 def _sources(origin: Origin, state: Path, report: Report, progress: Progress) -> Iterable[Source]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
+from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.plan import Data
 
 Progress = Callable[[str, int], None]
@@ -16,6 +17,13 @@ Progress = Callable[[str, int], None]
 
 def no_progress(_title: str, _total: int) -> None:
     """Show nothing."""
+
+
+def wanted_targets(names: Sequence[str]) -> Wanted:
+    """Return the targets of `--target`, each with whatever classes a data set has."""
+    if not all(map(str.strip, names)):
+        raise InputError("--target needs the name of a column of labels.csv, such as diagnosis")
+    return dict.fromkeys({class_name(name): name.strip() for name in names}.values(), ())
 
 
 def data_section(layout: str, patient_pattern: str | None) -> Data:

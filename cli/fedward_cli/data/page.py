@@ -15,8 +15,8 @@ from PIL import Image
 from fedward_cli.data.check import Report
 from fedward_cli.data.text import differences_text, survey_text, visible
 from fedward_imaging.datasets.dataset import read_case
-from fedward_imaging.datasets.layouts import find_cases
 from fedward_imaging.survey import Survey
+from fedward_imaging.survey.site import find_folder
 from fedward_imaging.survey.slices import Colour, colour, draw_slices
 from fedward_protocol.datasets.labels import label_name
 
@@ -33,7 +33,7 @@ def write_page(path: Path, report: Report, most_cases: int) -> None:
         {
             "name": str(root),
             "text": survey_text("", found).strip("\n"),
-            "cases": _cases(root, report.data.format, found, most_cases, palette) if found.sides else (),
+            "cases": _cases(root, report, found, most_cases, palette) if found.sides else (),
         }
         for root, found in report.surveys.items()
     ]
@@ -53,9 +53,11 @@ def _chosen(found: Survey, most: int) -> list[str]:
     return [name for name in dict.fromkeys(turns) if name in usable][:most]
 
 
-def _cases(root: Path, layout: str, found: Survey, most: int, palette: dict[str, Colour]) -> Iterator[dict[str, Any]]:
+def _cases(
+    root: Path, report: Report, found: Survey, most: int, palette: dict[str, Colour]
+) -> Iterator[dict[str, Any]]:
     """Draw one case at a time. The palette gives a label the same colour in all data sets."""
-    folder = find_cases(root, layout)
+    folder = find_folder(root, report.data.format, report.targets, any_task=True)
     cases = {case.name: case for case, _ in found.sides}
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in folder.label_values}
     for name in _chosen(found, most):
@@ -64,6 +66,7 @@ def _cases(root: Path, layout: str, found: Survey, most: int, palette: dict[str,
         shown = {label for each in channels[folder.channels[0]] for label in each.labels}
         yield {
             "name": name,
+            "classes": cases[name].classes,
             "warnings": [notice.code for notice in found.notices if name in notice.cases],
             "channels": channels,
             "legend": {label: value for label, value in colours.items() if label in shown},

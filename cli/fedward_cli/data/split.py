@@ -11,15 +11,22 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
-from fedward_cli.data.options import Progress, data_section, no_progress
+from fedward_cli.data.classes import Classes
+from fedward_cli.data.options import Progress, data_section, no_progress, wanted_targets
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
 from fedward_imaging.datasets.checks import with_common_dimensions
-from fedward_imaging.datasets.dataset import case_patients, check, find_cases, normal_name, split_cases
+from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.label_table import has_table
+from fedward_imaging.datasets.members import check_members, only_read
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.split_files import follow_split_json
-from fedward_imaging.survey.site import problems_of
+from fedward_imaging.survey.site import find_folder, problems_of
+from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -43,12 +50,14 @@ class SplitResult:
     Attributes:
         parts: the sites by name, then "test" if there is one.
         left_out: why cases of the source cannot be used.
-        notices: warnings about the source.
+        notices: warnings about the source, and about the classes of the parts.
+        targets: those that the parts are for, unless they are to be segmented.
     """
 
     parts: dict[str, Part]
     left_out: list[Notice]
     notices: list[Notice]
+    targets: tuple[str, ...] = ()
 
 
 def split_dataset(
@@ -59,6 +68,7 @@ def split_dataset(
     shares: Sequence[float] | None = None,
     test: float = 0.0,
     seed: int = 0,
+    targets: Sequence[str] = (),
     patient_pattern: str | None = None,
     layout: str = "auto",
     threads: int = 1,
@@ -73,6 +83,7 @@ def split_dataset(
         shares: relative numbers of patients; each site gets at least one.
         test: share of all patients for `out/test`. Which ones does not depend on sites and shares.
         seed: the same one gives the same split on every machine.
+        targets: copy the cases that have a class of these, without masks.
         patient_pattern: as `data.patientPattern`.
         layout: as `data.format`.
         threads: number of cases read at a time.
@@ -86,17 +97,24 @@ def split_dataset(
         sites = len(shares or _SITES)
     _check_numbers(sites, shares, test)
     _check_folders(source, out)
+
+    def read(wanted: Folder) -> list[Checked[None]]:
+        found = check(wanted, wanted.channels, lambda *_: progress("reading", len(wanted.cases)), threads)
+        return with_common_dimensions(found)
+
     try:
-        folder = find_cases(source, layout)
+        folder = find_folder(source, layout, wanted_targets(targets), any_task=True)
+        classes, notices = _classes(source, folder, layout)
         if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
-        checked = check(folder, folder.channels, lambda *_: progress("reading", len(folder.cases)), threads)
-        checked = with_common_dimensions(checked)
+        checked = check_members(folder, data, Enrolment(source, has_test=False, is_external=False), read)
         cases = _used_cases(source, folder, checked, data)
-        original = read_source(source, folder, layout)
+        original = read_source(source, folder, layout, classes)
     except RefusedError as refused:
         raise InputError(f"{source}: {refused.detail}") from None
+    if classes and not folder.targets:
+        cases = classes.add_to(cases)
     groups = _distribute(cases, sites, shares, test, seed)
     # A map that only repeats the names of cases would hide the warning about visits of one patient.
     knows_patients = bool(patient_pattern) or any(case.patient for case in folder.cases)
@@ -105,11 +123,27 @@ def split_dataset(
     with tempfile.TemporaryDirectory(prefix=".incomplete-", dir=out) as staging:
         for name, group in groups.items():
             written = group if knows_patients else [replace(case, patient=None) for case in group]
+            if classes:
+                classes.write_table(group, Path(staging, name), with_split=name != TEST)
             names = write_subset(original, written, Path(staging, name), partial(progress, "copying", len(cases)))
             parts[name] = Part(out / name, names, len({case.patient for case in group}))
         for name in parts:
             Path(staging, name).rename(out / name)
-    return SplitResult(parts, problems_of(checked, folder.unopened), notices_of(folder, checked, data))
+    notices += notices_of(folder, checked, data)
+    if classes:
+        notices += classes.notices(groups)
+    return SplitResult(parts, problems_of(only_read(checked), folder.unopened), notices, folder.targets)
+
+
+def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
+    """Return the classes of the source, or a warning if it is split with its masks and its table cannot be read."""
+    if folder.targets:
+        return Classes.of(folder), []
+    try:
+        return Classes.of(find_classified(source, None, layout)) if has_table(walk(source)[0]) else None, []
+    except RefusedError as refused:
+        message, _, remedy = refused.detail.partition("; ")
+        return None, [Notice(NoticeCode.FILES_UNUSED, 1, f"the table of labels is not copied: {message}", remedy)]
 
 
 def _check_numbers(sites: int, shares: Sequence[float] | None, test: float) -> None:

@@ -8,12 +8,16 @@ import re
 import shutil
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import compress
 from pathlib import Path
 from typing import Any
 
+from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.brats import RELEASES
-from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.colours import COLOURS
 from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.io.reading import companions
@@ -34,6 +38,7 @@ class Source:
         document: dataset.json as it was read.
         meaning: what the dataset.json of every subset holds.
         credits: files such as LICENSE.
+        classes: if it has any.
     """
 
     folder: Folder
@@ -41,12 +46,13 @@ class Source:
     document: dict[str, Any]
     meaning: dict[str, Any]
     credits: tuple[Path, ...]
+    classes: Classes | None = None
 
     def relative(self, path: Path) -> Path:
         return Path(os.path.relpath(path, self.base))
 
 
-def read_source(root: Path, folder: Folder, layout: str) -> Source:
+def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None = None) -> Source:
     """Collect what the subsets of a data set have in common."""
     files, _ = walk(root)
     description = find_description(root, [path for path in files if layout not in RELEASES or path.parent == root])
@@ -62,10 +68,12 @@ def read_source(root: Path, folder: Folder, layout: str) -> Source:
             meaning["labels"] = _labels(folder)
     elif folder.format == "masks":
         meaning["labels"] = _labels(folder)
-        if not description.channels and folder.channels != ("red", "green", "blue"):
+        if not description.channels and folder.channels != COLOURS:
             meaning["channel_names"] = dict(enumerate(folder.channels))
+    elif folder.targets and not description.channels:
+        meaning["channel_names"] = dict(enumerate(("rgb",) if folder.channels == COLOURS else folder.channels))
     credited = tuple(path for path in beside if _CREDITS.match(path.name) and path.is_file())
-    return Source(folder, Path(base), description.document, meaning, credited)
+    return Source(folder, Path(base), description.document, meaning, credited, classes)
 
 
 def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: Callable[[], None]) -> tuple[str, ...]:
@@ -109,16 +117,19 @@ def _labels(folder: Folder) -> dict[str, int | list[int]]:
 
 def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
     """List and count the cases in the form that the source uses."""
-    if source.folder.format not in ("decathlon", "nnunet"):
+    is_listed = any(source.document.get(key) for key in ("channel_names", "modality")) and source.folder.targets
+    if source.folder.format not in LISTED_FORMATS and not is_listed:
         return {}
     if isinstance(source.document.get("dataset"), dict):
         files = {case.name: {"images": _images(source, case), "label": _label(source, case)} for case in cases}
         return {"numTraining": len(cases), "dataset": files}
     if not any(isinstance(source.document.get(key), list) for key in _LISTS):
         return {"numTraining": len(cases)}
-    training = [_entry(source, case) for case in cases if case.side != VALIDATION]
+    # Listed without label maps, validation cases would be read as test cases; split.json names them instead.
+    is_held_out = [case.side == VALIDATION and not source.folder.targets for case in cases]
+    training = [_entry(source, case) for case, is_out in zip(cases, is_held_out, strict=True) if not is_out]
     lists = {"numTraining": len(training), TRAINING: training, "numTest": 0, "test": []}
-    if validation := [_entry(source, case) for case in cases if case.side == VALIDATION]:
+    if validation := [_entry(source, case) for case in compress(cases, is_held_out)]:
         lists |= {"numValidation": len(validation), VALIDATION: validation}
     return lists
 
@@ -136,6 +147,8 @@ def _images(source: Source, case: Case) -> list[str]:
 
 
 def _label(source: Source, case: Case) -> str:
+    if source.folder.targets:
+        return ""
     path = case.label.path if case.label else next(iter(case.masks.values())).path.parent
     return f"./{source.relative(path).as_posix()}"
 
@@ -155,8 +168,11 @@ def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str
         )
 
     try:
-        copy = find_cases(target)
+        targets = dict.fromkeys(source.folder.targets, ())
+        copy = find_classified(target, targets) if targets else find_cases(target)
         read_case(copy, copy.cases[0], copy.channels)
+        if source.classes and not source.classes.are_read_back(cases, target):
+            raise refusal("its classes differ")
     except RefusedError as refused:
         raise refusal(refused.detail) from None
     if copy.channels != source.folder.channels or copy.labels != source.folder.labels:

@@ -52,6 +52,8 @@ def survey_text(title: str, found: Survey) -> str:
 def differences_text(report: Report) -> str:
     """Describe how the data sets differ."""
     if not report.differences:
+        if not any(found.statistics.labels for found in report.surveys.values() if found.statistics):
+            return "The data sets agree in dimensions, channels and classes."
         return "The data sets agree in dimensions, spacing, channels and labels."
     lines = ["Between the data sets"]
     for each in report.differences:
@@ -68,7 +70,8 @@ def split_text(result: SplitResult) -> str:
     lines += _notices("left out", result.left_out)
     lines += _notices("warning", result.notices)
     sites = [f"--site {shlex.quote(f'{name}={part.folder}')}" for name, part in result.parts.items() if name != TEST]
-    command = " \\\n    ".join(["  fedward run", *map(visible, sites)])
+    targets = [f"--target {shlex.quote(name)}" for name in result.targets]
+    command = " \\\n    ".join(["  fedward run", *map(visible, [*sites, *targets])])
     return "\n".join([*lines, "", "Next:", command])
 
 
@@ -93,6 +96,7 @@ def _remedy(text: str) -> str:
 
 def _statistics(statistics: Statistics) -> Iterator[str]:
     dimensions = len(statistics.spacing)
+    has_labels = bool(statistics.labels) or not statistics.targets
     # PNG and JPEG store no spacing.
     unit = "px" if statistics.spacing == (1, 1) else "mm"
     spacing = f"{per_axis(statistics.spacing)} {unit}"
@@ -105,10 +109,15 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
     for channel in statistics.channels:
         span = f"{channel.lower:.10g} to {channel.upper:.10g}{' HU' if channel.hounsfield else ''}"
         moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
-        yield _row("channel", f"{channel.name}: {span} within the labels, {moments}")
-    kind = "overlapping" if statistics.overlapping else "exclusive"
-    yield _row("labels", f"{len(statistics.labels)} {kind}, as value, name (cases):")
-    yield from _labels(statistics)
+        yield _row("channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}")
+    if has_labels:
+        kind = "overlapping" if statistics.overlapping else "exclusive"
+        yield _row("labels", f"{len(statistics.labels)} {kind}, as value, name (cases):")
+        yield from _labels(statistics)
+    for target in statistics.targets:
+        unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)
+        classes = ", ".join(f"{each.name} ({each.cases})" for each in target.classes)
+        yield _row("target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}")
     if statistics.sided_axes:
         axes = ", ".join(_AXES[dimensions][axis] for axis in statistics.sided_axes)
         yield _row("sides", f"labels keep their order {axes}")

@@ -69,6 +69,11 @@ class Case:
     aliases: tuple[str, ...] = ()
 
     @property
+    def image_files(self) -> tuple[Path, ...]:
+        """Each file of its channels once. They identify a case whether or not it is read with its labels."""
+        return tuple(dict.fromkeys(volume.path for volume in self.images.values()))
+
+    @property
     def files(self) -> tuple[Path, ...]:
         """Each of its files once."""
         volumes = [*self.images.values(), self.label, *self.masks.values()]

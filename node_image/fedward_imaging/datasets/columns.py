@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from fedward_imaging.datasets.tables import Row, Table
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
+from fedward_protocol.reasons import RefusedError
 
 _NUMBER = "(id|uid|no|nr|num|number|nummer|code)"
 FILE = re.compile(r"(image|img|scan|picture|volume)s?(file)?(path|name|id|index)?|file(name|path)?|path")
@@ -20,6 +21,19 @@ _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
 _ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
+
+
+class ColumnMissingError(RefusedError):
+    """A table lacks a target's column.
+
+    Attributes:
+        columns: those that it has. They are not in the detail, which can leave the site.
+    """
+
+    def __init__(self, table: Table, detail: str) -> None:
+        refused = table.invalid(detail)
+        super().__init__(refused.reason, refused.detail)
+        self.columns = tuple(filter(None, table.columns))
 
 
 def has_role(name: str, role: re.Pattern[str]) -> bool:
@@ -59,7 +73,7 @@ def target_column(table: Table, target: str) -> int:
     column = only_column(table, found, f'"{target}"')
     if column is None:
         detail = f'has no column "{target}" in line {table.header.line}'
-        raise table.invalid(f"{detail}; give the column that name at every site")
+        raise ColumnMissingError(table, f"{detail}; correct the target, or give the column that name")
     if is_key(target):
         raise table.invalid(f'names cases, patients or the split in its column "{target}"; choose a column of classes')
     return column

@@ -208,7 +208,7 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
         names = {line: name for line, name in names.items() if columns.class_in(name)}
         patient = agreed("the patient", names, {line: caseless(name) for line, name in names.items()})
     if layout.split is not None:
-        sides = {row.line: _side(table, row, layout.split) for row in rows}
+        sides = {row.line: side_in(table, row, layout.split) for row in rows}
         side = agreed("the split", sides, sides)
     if side and scan.side is not None and side != scan.side:
         detail = f"{table.path.name} splits differently in line {rows[0].line} than the data set's other files"
@@ -223,7 +223,8 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
     )
 
 
-def _side(table: Table, row: Row, column: int) -> str:
+def side_in(table: Table, row: Row, column: int) -> str:
+    """Return the side in a cell of the split, or "" if it is empty."""
     cell = row.cells[column]
     side = side_named(cell) if columns.class_in(cell) else ""
     if side is None:

@@ -72,11 +72,11 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     return replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
 
 
-def with_common_patients(cases: Sequence[Case], before: Sequence[Case]) -> list[Case]:
-    """Keep together the cases that had one patient before a table named theirs."""
-    earlier = {case.files: case.patient for case in before}
+def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
+    """Join the patients of cases that have one patient in another reading of the same images."""
+    earlier = {case.image_files: case.patient for case in others if case.images}
     named = [case for case in cases if case.patient]
-    joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.files) for case in named]))
+    joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named]))
     return [
         replace(case, patient=next(joined), aliases=(*case.aliases, case.patient)) if case.patient else case
         for case in cases

@@ -93,6 +93,7 @@ class SeriesInfo:
     sex: str = ""
     age: str = ""
     created: str = ""
+    accession: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -257,6 +258,7 @@ def _info(file: Attributes, source: Source) -> SeriesInfo:
         sex=file.text("PatientSex").upper(),
         age=file.text("PatientAge").upper(),
         created=_created(file) if is_drawing else "",
+        accession=file.text("AccessionNumber"),
     )
     return _shared(info)
 

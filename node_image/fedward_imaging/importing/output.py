@@ -7,12 +7,14 @@ import hashlib
 import json
 import shutil
 import zlib
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.description import DESCRIPTION, read_description
 from fedward_imaging.importing.cases import Case, Parts
+from fedward_imaging.importing.classes import Subject
 from fedward_imaging.importing.conversion import ENDING
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.people import patient_of as patient_of
@@ -51,6 +53,7 @@ class Output:
         self.rules_digest = _digest([READER, rules.model_dump(mode="json", exclude_defaults=True)])
         self.people = People(rules, lambda *identifiers: f"p{state.pseudonym(*identifiers)[:12]}", state.records())
         self._contents: dict[str, str] = state.setting("contents")
+        self._accessions: dict[str, str] = state.setting("accessions")
         self._channels = [name if rule.suv else f"{name} as stored" for name, rule in rules.channels.items()]
         # A label keeps its value for good, even while the rules leave it out.
         self._all_values = state.setting("values")
@@ -94,6 +97,19 @@ class Output:
         self._contents.pop(name, None)
         if set(contents) != {"image"}:
             self._contents[name] = " ".join(contents)
+
+    def note_accession(self, name: str, case: Case) -> None:
+        """Record a case's accession number, by which a table of this import or a later one can mean it."""
+        self._accessions[name] = case.first.series.info.accession
+
+    def subjects(self) -> list[Subject]:
+        """Return the cases of the data set with their identifiers."""
+        subjects = []
+        for record in self.state.records():
+            patient_id, _, _, study_uid, *_ = record.origin
+            accession = self._accessions.get(record.name, "")
+            subjects.append(Subject(record.name, record.name.partition("_")[0], patient_id, accession, study_uid))
+        return subjects
 
     def is_as_staged(self, earlier: Record, record: Record) -> bool:
         """Return whether a case's new files equal those in the data set."""
@@ -145,7 +161,7 @@ class Output:
             (self.folder / "labelsTr" / record.name).rmdir()
         self.state.forget(record.name)
 
-    def finish(self, report: Report) -> None:
+    def finish(self, report: Report, targets: Sequence[str] = ()) -> None:
         """Write dataset.json, keeping the fields that somebody has added, and count the cases."""
         shutil.rmtree(self.staging, ignore_errors=True)
         patients = set()
@@ -158,6 +174,9 @@ class Output:
         report.labels = self.values
         document = self.state.setting("description") | self._declarations()
         document |= {"numTraining": report.labelled, "file_ending": ENDING, "patientPattern": "^(p[0-9a-f]+)_"}
+        if targets:
+            document["targets"] = list(targets)
+        self.state.store("accessions", {each.case: each.accession for each in self.subjects() if each.accession})
         if patients:
             write_file(self.folder / DESCRIPTION, json.dumps(document, indent=2) + "\n")
         self.state.write_mapping()

@@ -37,6 +37,7 @@ class Report:
         unmapped: the number of cases with each structure that is no label.
         changes: the number of cases that were added, updated, unchanged or removed.
         labelled, unlabelled, patients: totals of the data set.
+        classes: for each target, the number of cases of each class; "" is unknown.
         state: the folder with the mapping.
     """
 
@@ -52,6 +53,7 @@ class Report:
     patients: int = 0
     channels: tuple[str, ...] = ()
     labels: dict[str, int] = field(default_factory=dict)
+    classes: dict[str, Counter[str]] = field(default_factory=dict)
     state: Path | None = None
     failed_series: set[str] = field(default_factory=set)
 

@@ -17,7 +17,13 @@ _ANY_MR = SeriesRule(modality=("MR",))
 
 
 def reviewed_cases(
-    catalogue: Catalogue, rules: Rules, report: Report, progress: Progress, people: People | None = None
+    catalogue: Catalogue,
+    rules: Rules,
+    report: Report,
+    progress: Progress,
+    people: People | None = None,
+    *,
+    has_classes: bool = False,
 ) -> Iterator[tuple[Case, Parts]]:
     """Yield each case with its labels, which are empty if they cannot be used."""
     total = len(catalogue)
@@ -31,7 +37,7 @@ def reviewed_cases(
             for note in _notes(case, parts, rules):
                 report.notes.add(place, note)
             for name, stack in case.scan.items():
-                if parts and rules.channels[name] == _ANY_MR:
+                if (parts or has_classes) and rules.channels[name] == _ANY_MR:
                     sequences.add(plain(stack.series.info.description))
             yield case, parts
         progress("studies", total)

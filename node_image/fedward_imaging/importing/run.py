@@ -13,6 +13,7 @@ from pathlib import Path
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.importing.cases import Case, Parts, report_failure, series_place
 from fedward_imaging.importing.catalogue import Catalogue
+from fedward_imaging.importing.classes import Cells, HospitalTable, Subject, count_classes, read_written, write_table
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
 from fedward_imaging.importing.output import READER, Output, is_of_earlier_reader
@@ -22,6 +23,7 @@ from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
 from fedward_imaging.importing.rules import Rules
 from fedward_imaging.importing.state import Record, State, open_state
 from fedward_imaging.importing.workers import CRASHED, Workers
+from fedward_protocol.datasets.classes import class_name
 
 
 def import_dicom(
@@ -32,8 +34,11 @@ def import_dicom(
     worker_count: int,
     report: Report,
     progress: Progress,
+    table: HospitalTable | None = None,
 ) -> None:
     """Add what is new or changed in an export to a data set. Without rules, those of its last import apply.
+
+    A table gives classes to the cases that it names, also to those of earlier imports. The others keep theirs.
 
     Raises:
         CannotImportError: before any case is changed.
@@ -46,19 +51,30 @@ def import_dicom(
             output = Output(out, state, _complete(rules, catalogue, state, report))
             output.forget_deleted()
             outdated = _outdated(output, catalogue, report)
+            earlier_targets = state.setting("table").get("targets", [])
+            added = table.targets if table else ()
+            targets = list({class_name(name): name for name in (*earlier_targets, *added)}.values())
+            cells = read_written(out, targets) if targets else {}
             output.begin()
-            cases = reviewed_cases(catalogue, output.rules, report, progress, output.people)
+            cases = reviewed_cases(catalogue, output.rules, report, progress, output.people, has_classes=bool(targets))
             for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
                 _store(task, outcome or Outcome(failure=CRASHED), output, report)
             _remove_left_out(outdated, output, report)
-            output.finish(report)
+            if targets:
+                _store_classes(table, targets, cells, output, report)
+            output.finish(report, targets)
             report.channels = tuple(output.rules.channels)
             report.state = state.folder
             state.write_table("findings.csv", ["kind", "message", "place"], report.rows())
 
 
 def preview(
-    sources: Iterable[Source], rules: Rules | None, worker_count: int, report: Report, progress: Progress
+    sources: Iterable[Source],
+    rules: Rules | None,
+    worker_count: int,
+    report: Report,
+    progress: Progress,
+    table: HospitalTable | None = None,
 ) -> tuple[Inventory, Rules]:
     """Report what the headers show of an import into a new data set; return the inventory and the complete rules."""
     with closing(Workers(worker_count)) as workers, closing(Catalogue()) as catalogue:
@@ -72,14 +88,30 @@ def preview(
         if rules.labels is None:
             numbers = count(1)
             rules = with_labels(rules, catalogue, lambda _: f"rename_me_{next(numbers)}")
-        patients = set()
+        subjects = []
         people = People(rules, lambda *identifiers: ascii(identifiers))
-        for case, parts in reviewed_cases(catalogue, rules, report, progress, people):
-            patients.add(people.pseudonym_of(case.first.series.info))
+        for case, parts in reviewed_cases(catalogue, rules, report, progress, people, has_classes=bool(table)):
+            info = case.first.series.info
+            name = series_place(case.first.series)
+            subjects.append(Subject(name, people.pseudonym_of(info), info.patient_id, info.accession, info.study_uid))
             report.labelled += bool(parts)
             report.unlabelled += not parts
-        report.patients = len(patients)
+        report.patients = len({subject.patient for subject in subjects})
+        if table:
+            report.classes = count_classes(subjects, table.join(subjects, report), table.targets)
     return inventory, rules
+
+
+def _store_classes(
+    table: HospitalTable | None, targets: list[str], cells: dict[str, Cells], output: Output, report: Report
+) -> None:
+    """Write the data set's table again, with the cells that it had and those that the hospital's table gives."""
+    subjects = output.subjects()
+    for case, joined in (table.join(subjects, report) if table else {}).items():
+        cells[case] = cells.get(case, {}) | joined
+    output.state.store("table", {"targets": targets})
+    write_table(output.folder, subjects, cells, targets)
+    report.classes = count_classes(subjects, cells, targets)
 
 
 def _no_scans(catalogue: Catalogue, report: Report) -> CannotImportError:
@@ -184,6 +216,7 @@ def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[st
             continue
         seen.add(record.name)
         output.note_content(record.name, case)
+        output.note_accession(record.name, case)
         earlier = output.state.get(record.name)
         if earlier and output.fits(earlier) and output.is_whole(earlier):
             is_same = earlier.fingerprint == record.fingerprint

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.label_table import has_table
@@ -52,7 +52,7 @@ def classes_beside_masks(
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
         [replace(case, patient=case.patient or case.name) for case in folder.cases],
-        [replace(case, label=None, masks={}, patient=patient) for case, patient in members],
+        [replace(case, patient=patient) for case, patient in members],
     )
     by_name = {case.name: (case, case.patient or case.name) for case in joined}
     classified = [by_name.get(case.name, (case, patient)) for case, patient in members]
@@ -76,18 +76,19 @@ def class_notices(targets: Sequence[str], members: Members, min_cases: int) -> I
         groups = _by_class(target, members)
         withheld = [name for name, group in groups.items() if not _may_be_named(group, min_cases)]
         tiny = [name for name, group in groups.items() if _patients(group) < _FEWEST_PATIENTS and name not in withheld]
-        yield from notice_about(
-            [case.name for name in tiny for case, _ in groups[name]],
-            NoticeCode.CLASS_TINY,
-            f'classes of "{target}" have fewer than {_FEWEST_PATIENTS} patients: {listed(tiny)}',
-            "Check their spelling. Unless other sites have more, join them with another class, or empty their cells.",
-        )
-        yield from notice_about(
-            [case.name for name in withheld for case, _ in groups[name]],
-            NoticeCode.LABEL_NAME_WITHHELD,
-            f'classes of "{target}" have too few patients to be named outside the site',
-            "Check their spelling. A job uses them only if another site has them too, or data.targets names them.",
-        )
+        # They count classes and not cases, whose number the statistics may hide.
+        if tiny:
+            message = f'classes of "{target}" have fewer than {_FEWEST_PATIENTS} patients: {listed(tiny)}'
+            remedy = "Check their spelling. Unless other sites have more, add patients, or join classes."
+            yield Notice(NoticeCode.CLASS_TINY, len(tiny), message, remedy, _cases_of(tiny, groups))
+        if withheld:
+            message = f'classes of "{target}" have too few patients to be named outside the site'
+            remedy = "Check their spelling. A job uses them only if another site has them, or data.targets names them."
+            yield Notice(NoticeCode.LABEL_NAME_WITHHELD, len(withheld), message, remedy, _cases_of(withheld, groups))
+
+
+def _cases_of(classes: Sequence[str], groups: Mapping[str, Members]) -> tuple[str, ...]:
+    return tuple(case.name for name in classes for case, _ in groups[name])
 
 
 def _by_class(target: str, members: Members) -> dict[str, list[tuple[Case, str]]]:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics
+from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
 
 RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
 """The remedy for spacings that differ."""
@@ -54,7 +54,8 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
         targets = {class_name(target.name): target.name for each in sites.values() for target in each.targets}.values()
     if targets:
         dimensions = [each for each in _grids(sites) if each.code != NoticeCode.SPACING_DIFFERS]
-        return [*dimensions, *_channels(sites), *(each for target in targets for each in _classes(sites, target))]
+        classes = compare_classes({site: each.targets for site, each in sites.items()}, targets)
+        return [*dimensions, *_channels(sites), *classes]
     by_name: dict[str, dict[str, LabelStatistics]] = defaultdict(dict)
     for site, each in sites.items():
         for label in each.labels:
@@ -71,6 +72,11 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
         *_label_use(labels),
         *_overlap(sites),
     ]
+
+
+def compare_classes(sites: Mapping[str, Sequence[TargetStatistics]], targets: Collection[str]) -> list[Difference]:
+    """Compare the names and the shares of the classes of some targets."""
+    return [difference for target in targets for difference in _classes(sites, target)]
 
 
 def listed(names: Iterable[str], most: int = 5, separator: str = ", ") -> str:
@@ -195,8 +201,11 @@ def _overlap(sites: _Sites) -> Iterator[Difference]:
         yield Difference(NoticeCode.OVERLAP_DIFFERS, tuple(sites), f"labels {_by_site(kinds)}", remedy)
 
 
-def _classes(sites: _Sites, target: str) -> Iterator[Difference]:
-    found = {site: own.classes if (own := statistics.target(target)) else () for site, statistics in sites.items()}
+def _classes(sites: Mapping[str, Sequence[TargetStatistics]], target: str) -> Iterator[Difference]:
+    found = {
+        site: next((each.classes for each in targets if class_name(each.name) == class_name(target)), ())
+        for site, targets in sites.items()
+    }
     names = {class_name(each.name): each.name for classes in found.values() for each in classes}
     counts = {site: {class_name(each.name): each.cases for each in classes} for site, classes in found.items()}
     if lacking := tuple(site for site in sites if counts[site].keys() != names.keys()):

@@ -1,0 +1,86 @@
+"""Carry the classes of a data set into the parts of `data split`, and warn of what they become there."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets import columns
+from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.label_table import TABLE, read_label_table
+from fedward_imaging.datasets.patients import with_common_patients
+from fedward_imaging.datasets.tables import Table
+from fedward_imaging.survey.classes import class_notices, count_classes
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.comparison import compare_classes
+from fedward_protocol.spreadsheets import copied_csv
+
+
+@dataclass(frozen=True, slots=True)
+class Classes:
+    """A source as it is read for classification, even if it is split with its masks.
+
+    Attributes:
+        table: None if folders give the classes.
+    """
+
+    folder: Folder
+    table: Table | None
+
+    @classmethod
+    def of(cls, folder: Folder) -> Classes:
+        return cls(folder, read_label_table(folder.table, folder.targets) if folder.table else None)
+
+    def add_to(self, cases: Sequence[Case]) -> list[Case]:
+        """Give cases with masks their classes and rows, and join those that the table gives one patient."""
+        by_images = {case.image_files: case for case in self.folder.cases}
+        classified = []
+        for case in cases:
+            own = by_images.get(case.image_files, case)
+            classified.append(replace(case, classes=own.classes, lines=own.lines))
+        return with_common_patients(classified, self.folder.cases)
+
+    def write_table(self, cases: Sequence[Case], target: Path, *, with_split: bool) -> None:
+        """Write the rows of these cases, if they have any."""
+        lines = {line for case in cases for line in case.lines}
+        if self.table is None or not lines:
+            return
+        dropped = [] if with_split else columns.columns_with(self.table, columns.SPLIT)
+        rows = [self.table.header, *(row for row in self.table.rows if row.line in lines)]
+        cells = ([cell for index, cell in enumerate(row.cells) if index not in dropped] for row in rows)
+        target.mkdir(parents=True, exist_ok=True)
+        (target / TABLE).write_bytes(copied_csv(cells).encode())
+
+    def are_read_back(self, cases: Sequence[Case], target: Path) -> bool:
+        """Return whether a written part has the classes of its cases.
+
+        Raises:
+            RefusedError: it cannot be read.
+        """
+        if not any(case.classes for case in cases):
+            return True
+        copy = find_classified(target, dict.fromkeys(self.folder.targets, ()))
+        return _compared(copy.cases) == _compared(cases)
+
+    def notices(self, parts: Mapping[str, Sequence[Case]]) -> Iterator[Notice]:
+        """Warn of classes that are tiny in a part, or whose share differs between parts."""
+        counts = {}
+        for name, cases in parts.items():
+            members = [(case, case.patient or case.name) for case in cases]
+            counts[name] = count_classes(self.folder.targets, members, min_cases=0)
+            for notice in class_notices(self.folder.targets, members, min_cases=0):
+                yield replace(notice, message=f"at {name}, {notice.message}")
+        for difference in compare_classes(counts, self.folder.targets):
+            yield Notice(difference.code, len(difference.sites), difference.message, difference.remedy)
+
+
+def _compared(cases: Sequence[Case]) -> list[tuple[str, str, str]]:
+    """Return each known class with the name of its case's file."""
+    return sorted(
+        (case.image_files[0].name, target, class_name(name))
+        for case in cases
+        if case.images
+        for target, name in case.classes.items()
+    )

@@ -1,0 +1,216 @@
+"""Join a hospital's table to the imported cases, and write it with pseudonyms and only the chosen columns."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from operator import attrgetter
+from pathlib import Path
+
+from fedward_imaging.datasets import columns
+from fedward_imaging.datasets.label_table import TABLE, read_label_table, side_in
+from fedward_imaging.datasets.tables import Row, Table
+from fedward_imaging.importing.report import CannotImportError, Report
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.identifiers import caseless, loose
+from fedward_protocol.files import write_file
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.spreadsheets import copied_csv
+
+_CASE = "case"
+_PATIENT = "patient"
+_SPLIT = "split"
+_FEWEST_TO_JUDGE = 10
+"""Cells of a column, from which it shows whether they repeat as classes do."""
+
+Cells = dict[str, str]
+"""What is written about a case, by column."""
+
+
+@dataclass(frozen=True, slots=True)
+class Subject:
+    """An imported case, with the identifiers by which a row can mean it.
+
+    Attributes:
+        patient: the pseudonym.
+    """
+
+    case: str
+    patient: str
+    patient_id: str
+    accession: str
+    study_uid: str
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    """A row. With an accession number it is about one study, else about all studies of its patient."""
+
+    place: str
+    patient_id: str
+    accession: str
+    cells: Cells
+
+
+@dataclass(frozen=True, slots=True)
+class HospitalTable:
+    """The chosen columns of a table with patient IDs or accession numbers."""
+
+    path: Path
+    targets: tuple[str, ...]
+    entries: tuple[_Entry, ...]
+
+    def join(self, subjects: Sequence[Subject], report: Report) -> dict[str, Cells]:
+        """Return the cells of each case that has a row, and report the rows that cannot be followed."""
+        by_accession = _Lookup(subjects, self.entries, attrgetter("accession"))
+        by_patient = _Lookup(subjects, self.entries, attrgetter("patient_id"))
+        rows: dict[str, list[_Entry]] = defaultdict(list)
+        for entry in self.entries:
+            found = by_accession.find(entry.accession) if entry.accession else by_patient.find(entry.patient_id)
+            if not found:
+                report.notes.add(entry.place, "a row names no imported study; check its patient ID or accession number")
+                continue
+            if entry.accession and entry.patient_id:
+                found = [each for each in found if loose(each.patient_id) == loose(entry.patient_id)]
+            if not found:
+                report.problems.add(entry.place, "a row's accession number belongs to another patient ID; correct it")
+            elif len({each.patient for each in found}) > 1:
+                report.problems.add(entry.place, "a row fits several patients; give both ID and accession number")
+            else:
+                for each in found:
+                    rows[each.case].append(entry)
+                if not entry.accession and len({each.study_uid for each in found}) > 1:
+                    message = "a row labels all studies of its patient; to label one, add a column accession_number"
+                    report.notes.add(entry.place, message)
+        if not rows:
+            report.problems.add(str(self.path), "no row names an imported study; compare its IDs with mapping.csv")
+        return {case: _agreed(entries, report) for case, entries in rows.items()}
+
+
+class _Lookup:
+    """Finds cases by an identifier, also one that has lost its leading zeros or separators."""
+
+    def __init__(
+        self, subjects: Sequence[Subject], entries: Sequence[_Entry], identify: Callable[[object], str]
+    ) -> None:
+        self._exact = defaultdict(list)
+        self._alike = defaultdict(list)
+        spelt_exactly = {caseless(identify(entry)) for entry in entries}
+        for subject in subjects:
+            identifier = identify(subject)
+            self._exact[caseless(identifier)].append(subject)
+            if identifier and caseless(identifier) not in spelt_exactly:
+                self._alike[loose(identifier)].append(subject)
+
+    def find(self, identifier: str) -> list[Subject]:
+        exact = self._exact.get(caseless(identifier), [])
+        patients = {each.patient for each in exact}
+        alike = self._alike.get(loose(identifier), [])
+        return exact + [each for each in alike if not exact or each.patient in patients]
+
+
+def _agreed(entries: Sequence[_Entry], report: Report) -> Cells:
+    """Merge a case's rows, or leave its cells empty if they contradict each other."""
+    cells: Cells = {}
+    for entry in entries:
+        for column, value in entry.cells.items():
+            if value and cells.get(column) and class_name(value) != class_name(cells[column]):
+                for each in entries:
+                    report.problems.add(each.place, f"rows give one study different values for {column}; keep one")
+                return dict.fromkeys(entry.cells, "")
+            cells[column] = cells.get(column) or value
+    return cells
+
+
+def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
+    """Read a table's identifiers, its targets and its split.
+
+    Raises:
+        CannotImportError: with line and cause.
+    """
+    try:
+        table = read_label_table(path, targets)
+        patient = columns.only_column(table, columns.columns_with(table, columns.PATIENT), "the patient")
+        accession = columns.only_column(table, columns.columns_with(table, columns.ACCESSION), "the accession number")
+        if patient is None and accession is None:
+            detail = f'has no column "patient_id" or "accession_number" in line {table.header.line}'
+            raise table.invalid(f"{detail}; give the column with that DICOM attribute one of these names")
+        chosen = {target: _column_of_classes(table, target) for target in targets}
+        split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
+        entries = [_entry(table, row, (patient, accession), chosen, split) for row in table.rows]
+    except RefusedError as refused:
+        raise CannotImportError(refused.detail) from None
+    return HospitalTable(path, tuple(targets), tuple(each for each in entries if each))
+
+
+def _column_of_classes(table: Table, target: str) -> int:
+    """Return a target's column, unless it would carry identifiers or free text into the data set."""
+    column = columns.target_column(table, target)
+    counts = Counter(class_name(cell) for cell in table.values(column) if columns.class_in(cell))
+    cause = columns.why_no_classes(table, column)
+    if counts.total() >= _FEWEST_TO_JUDGE and 2 * list(counts.values()).count(1) > counts.total():
+        cause = "has mostly values that occur once, as identifiers and free text do"
+    if cause:
+        raise table.invalid(f'{cause}, in its column "{target}"; choose a column of classes')
+    return column
+
+
+def _entry(
+    table: Table, row: Row, keys: tuple[int | None, int | None], targets: Mapping[str, int], split: int | None
+) -> _Entry | None:
+    patient_id, accession = ("" if key is None else columns.identifier_in(table, row, key) for key in keys)
+    cells = {target: columns.class_in(row.cells[column]) or "" for target, column in targets.items()}
+    if not patient_id and not accession:
+        if any(cells.values()):
+            raise table.invalid(f"has a class but no patient ID or accession number in line {row.line}; add one")
+        return None
+    if split is not None:
+        cells[_SPLIT] = side_in(table, row, split)
+    return _Entry(f"{table.path} line {row.line}", patient_id, accession, cells)
+
+
+def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
+    """Return the cells of each case in the table of an earlier import, which somebody may have corrected since.
+
+    Raises:
+        CannotImportError: it cannot be read, so its classes would be lost.
+    """
+    if not (folder / TABLE).exists():
+        return {}
+    try:
+        table = read_label_table(folder / TABLE, targets)
+    except RefusedError as refused:
+        raise CannotImportError(f"{folder}: {refused.detail}, or delete the file") from None
+    if _CASE not in table.columns:
+        raise CannotImportError(f'{folder / TABLE} has no column "{_CASE}", and would be overwritten; move it away')
+    rows = [dict(zip(table.columns, row.cells, strict=True)) for row in table.rows]
+    return {row.pop(_CASE): {name: cell for name, cell in row.items() if name != _PATIENT} for row in rows}
+
+
+def write_table(folder: Path, subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]) -> None:
+    """Write a row for each case that has any cell of the targets or of the split."""
+    has_split = any(each.get(_SPLIT) for each in cells.values())
+    names = [*targets, _SPLIT] if has_split else list(targets)
+    rows = []
+    for subject in subjects:
+        values = [_cell(cells, subject, name) for name in names]
+        if any(values):
+            rows.append([subject.case, subject.patient, *values])
+    if rows:
+        write_file(folder / TABLE, copied_csv([[_CASE, _PATIENT, *names], *rows]).encode())
+    else:
+        (folder / TABLE).unlink(missing_ok=True)
+
+
+def count_classes(
+    subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]
+) -> dict[str, Counter[str]]:
+    """Return the number of cases of each class of each target; "" is unknown."""
+    return {target: Counter(_cell(cells, subject, target) for subject in subjects) for target in targets}
+
+
+def _cell(cells: Mapping[str, Cells], subject: Subject, column: str) -> str:
+    """Return a case's cell; of two spellings of its column, the later import's counts."""
+    own = {class_name(name): cell for name, cell in cells.get(subject.case, {}).items()}
+    return own.get(class_name(column), "")
