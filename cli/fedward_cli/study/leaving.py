@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND, Allowance
+from fedward_node.gateway.quota import planned_validations
 from fedward_operator.api.policy import Exported, Privacy, SitePolicySpec
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
 
@@ -56,9 +57,7 @@ def what_leaves(plan: Plan, allowance: Allowance, *, is_foreign: bool = False) -
         facts = ("samples", "steps", "loss")
         yield Leaving("Number of training cases and steps, mean training error", each_round, groups, facts, rounds)
     if allowance.has_updates:
-        # The first model, every so many rounds, and the last one.
-        validations = len({*range(0, rounds, plan.evaluation.every), rounds})
-        yield from _scores(allowance, "validation", validations, groups)
+        yield from _scores(allowance, "validation", planned_validations(plan), groups)
     if allowance.has_test:
         yield from _scores(allowance, "test", 1, groups)
         if allowance.has_gains and allowance.has_updates:

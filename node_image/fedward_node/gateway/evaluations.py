@@ -9,6 +9,7 @@ from pathlib import Path
 from pydantic import JsonValue
 
 from fedward_node.gateway.disclosure import Allowance
+from fedward_node.gateway.quota import Quota
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -164,12 +165,13 @@ class Splits:
 
     def __init__(self, state: Path) -> None:
         self._folder = state / "tested"
+        self._quota = Quota(state)
 
     def allow(self, evaluation: pb.Evaluation, token: JobToken, plan: Plan) -> bool:
         """Return whether an evaluation may leave; a test only of the first model that was tested."""
         allowance = Allowance.of_token(token, plan)
         if not evaluation.test:
-            return allowance.has_updates
+            return allowance.has_updates and self._quota.take_validation(token, plan, evaluation.model_digest)
         if not allowance.has_test:
             return False
         record = self._folder / token.plan_digest

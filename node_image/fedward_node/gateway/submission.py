@@ -33,6 +33,7 @@ from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
+from fedward_node.gateway.quota import Quota
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
 from fedward_node.gateway.relay import check_sender, check_training_size
 from fedward_node.sending import file_chunks, send_update, submitter
@@ -111,6 +112,7 @@ class Submissions:
         self._folder.mkdir(parents=True, exist_ok=True)
         self._key = load_key(state / "noise.key")
         self._ledger = Ledger(state / "ledger.db")
+        self._quota = Quota(state)
         self._masking, self._audit, self._metrics = masking, audit, metrics
         self._layouts: dict[tuple[str, int], Layout] = {}
         self._relayed: dict[str, IncomingUpdate] = {}
@@ -146,6 +148,7 @@ class Submissions:
         if not Allowance.of_token(token, plan).has_updates:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
         check_training_size(token, max(header.samples, 1), self._cohorts)
+        self._apply_quota(token, plan, header)
 
         submission = _Submission(token, plan, header, loss, context, channel)
         if plan.aggregation.is_secure:
@@ -153,6 +156,18 @@ class Submissions:
         if submission.filters:
             return await self._submit_filtered(submission)
         return await self._submit_unchanged(submission)
+
+    def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
+        """Refuse an update beyond the plan's rounds, and remove the scores of a validation beyond the plan's."""
+        if not self._quota.take_update(token, plan, header.round, header.model_digest):
+            detail = f"the hub asks for more updates than the plan's {plan.rounds.count} rounds; it needs a new job"
+            raise RefusedError(Reason.PLAN_MISMATCH, detail)
+        report = header.report
+        has_scores = bool(report.metrics) or report.HasField("summaries")
+        if has_scores and not self._quota.take_validation(token, plan, header.model_digest):
+            _log.warning("dropped the scores of a validation that the plan does not include")
+            report.ClearField("metrics")
+            report.ClearField("summaries")
 
     async def _submit_unchanged(self, submission: _Submission) -> pb.UpdateReply:
         header = submission.header

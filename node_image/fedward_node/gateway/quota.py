@@ -1,0 +1,51 @@
+"""Limit the updates and validations of a job to the numbers that its plan shows."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
+
+_ENTRY = re.compile(r"\d+ [0-9a-f]{64}")
+_FACTOR_AFTER_RESTART = 2
+"""A later attempt may start from a backup of the hub, and repeat rounds with other models."""
+
+
+def planned_validations(plan: Plan) -> int:
+    """Return the number of models that a site validates: the first, one every so many rounds, and the last."""
+    return len(range(0, plan.rounds.count, plan.evaluation.every)) + 1
+
+
+class Quota:
+    """Counts the models that a site has trained and validated for each plan. Repeating one costs nothing.
+
+    The hub chooses the numbers of the rounds, so these alone would limit nothing. The files stay for good, because the
+    hub could resume a job at any time.
+    """
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "quota"
+
+    def take_update(self, token: JobToken, plan: Plan, round_number: int, model_digest: bytes) -> bool:
+        """Count the update of a model in a round, and return whether it may leave."""
+        return self._take(token, "updates", f"{round_number} {model_digest.hex()}", plan.rounds.count)
+
+    def take_validation(self, token: JobToken, plan: Plan, model_digest: bytes) -> bool:
+        """Count the validation of a model, and return whether its scores may leave."""
+        return self._take(token, "validations", f"0 {model_digest.hex()}", planned_validations(plan))
+
+    def _take(self, token: JobToken, kind: str, entry: str, planned: int) -> bool:
+        path = self._folder / f"{token.plan_digest}.{kind}"
+        lines = path.read_text().splitlines() if path.exists() else []
+        if entry in lines:
+            return True
+        most = planned if token.attempt == 1 else _FACTOR_AFTER_RESTART * planned
+        if sum(1 for line in lines if _ENTRY.fullmatch(line)) >= most:
+            return False
+        self._folder.mkdir(exist_ok=True)
+        # Not synced, which would slow each round: a power cut forgets a few entries, and the audit log has them.
+        with path.open("a") as file:
+            file.write(f"\n{entry}")  # on a line of its own, also after one that a full disk has cut short
+        return True
