@@ -16,6 +16,8 @@ _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
 _PRIVATE_EPOCHS = 50
 """With differential privacy, each further epoch adds noise or ε."""
+_HEAD_EPOCHS = 15
+"""A linear head gains nothing from more."""
 _EVALUATION_SHARE = 0.1
 """Of the training's arithmetic, for the evaluations before the last."""
 _FEWEST_EVALUATIONS = 5
@@ -100,6 +102,8 @@ def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
     if draft.is_private:
         limits.append((_PRIVATE_EPOCHS * epoch, "more would cost privacy or need more noise"))
+    if draft.is_private and draft.get("model.network.args.linear"):
+        limits.append((_HEAD_EPOCHS * epoch, "enough for a linear head"))
     return min(limits)
 
 
@@ -131,6 +135,8 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
     elif draft.get("model.network.name") in ("SwinUNETR", "UNETR"):
         draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
+    elif draft.get("model.network.args.linear"):
+        draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
     elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     else:

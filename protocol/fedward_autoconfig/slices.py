@@ -24,6 +24,7 @@ _FEWEST_PIXELS_ACROSS = 8
 _MOST_CROPS_PER_SLICE = 8
 """Thin labels keep a finer spacing only up to this size of a slice, so that a crop has enough context."""
 _BATCH_SIZE = 8
+_PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
 _WORK_PER_PIXEL = 12_600
 _WORK_PER_OUTPUT = 150
@@ -40,8 +41,8 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
     given = ("training.patch", "training.spacing", "model.initial", "model.local", "model.trainable")
     if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
         return False
-    # Batch normalisation mixes patients, and noise on millions of parameters would erase the pretraining.
-    if not draft.is_quick or draft.has_noise or draft.has_sites_of_0_2:
+    # Noise on millions of parameters would erase the pretraining.
+    if not draft.is_quick or draft.has_sites_of_0_2 or (draft.has_noise and not _trains_only_a_head(draft, pool)):
         return False
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
@@ -50,12 +51,22 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
     return is_thick and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
 
 
+def _trains_only_a_head(draft: Draft, pool: Pool) -> bool:
+    """Return whether a private job gets a linear head on the frozen encoder; that was measured for pictures only."""
+    has_encoder = draft.has_pretrained or draft.starts_from_resnet
+    is_open = draft.get("model.network") is None and draft.get("model.trainable") is None
+    return draft.is_private and not draft.filters and has_encoder and is_open and pool.dimensions == 2
+
+
 def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> Geometry:
     """Choose `model.network`, `training.spacing`, `training.patch` and `training.batchSize` of a ResNetUNet."""
     check_dimensions(draft, pool)
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
+    trains_only_a_head = _trains_only_a_head(draft, pool)
     _choose_network(draft, pool, across)
+    if trains_only_a_head:
+        _choose_private_head(draft)
 
     spacing = draft.choose("training.spacing", *_spacing(draft, pool, plane))
     shape = pool.shape(spacing)
@@ -111,6 +122,13 @@ def _choose_network(draft: Draft, pool: Pool, across: int | None) -> None:
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
         reason = f"the encoder starts from {RESNET_18.credit()}, which few cases and steps cannot replace"
         draft.choose("model.network.pretrained", RESNET_18.name, reason)
+
+
+def _choose_private_head(draft: Draft) -> None:
+    reason = "every trained parameter receives noise, so only a linear head on the frozen encoder trains"
+    draft.choose("model.network.args.linear", True, reason)
+    draft.choose("model.trainable", ["head.*"], reason)
+    draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
 
 
 def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float], str]:

@@ -10,10 +10,13 @@ from collections.abc import Mapping
 import torch
 from monai.networks.nets.resnet import ResNet
 from torch import nn
-from torch.nn.functional import batch_norm, interpolate
+from torch.nn.functional import batch_norm, conv2d, group_norm, interpolate
 
 _SIZE_MULTIPLE = 16
 _DEVIATIONS_PER_UNIT = 3.0
+_STAGE_WIDTHS = (64, 128, 256)
+_LEAST_VARIANCE = 1e-2
+"""Keeps a feature that hardly varies within a picture from being magnified."""
 
 
 class ResNetUNet(nn.Module):
@@ -27,6 +30,8 @@ class ResNetUNet(nn.Module):
         out_channels: logits of a voxel.
         slice_axis: of a volume; the slices along it are segmented one by one.
         mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
+        linear: no decoder; the logits are linear in the features of the encoder's stages. That leaves 449 parameters
+            for each logit, few enough to train with differential privacy.
     """
 
     def __init__(
@@ -36,6 +41,7 @@ class ResNetUNet(nn.Module):
         out_channels: int,
         slice_axis: int = 2,
         mirror_axis: int | None = None,
+        linear: bool = False,
     ) -> None:
         super().__init__()
         if spatial_dims not in (2, 3) or slice_axis not in (0, 1, 2):
@@ -59,8 +65,13 @@ class ResNetUNet(nn.Module):
         for name, layer in list(self.encoder.named_modules()):
             if isinstance(layer, nn.BatchNorm2d):
                 self.encoder.set_submodule(name, ScaledBatchNorm2d(layer.num_features))
-        self.decoder = nn.ModuleList(_block(*widths) for widths in ((256 + 128, 64), (64 + 64, 32), (32 + 64, 16)))
-        self.head = nn.Conv2d(16, out_channels, kernel_size=1)
+        self.linear = linear
+        if linear:
+            self.head = nn.Conv2d(sum(_STAGE_WIDTHS), out_channels, kernel_size=1)
+            nn.init.zeros_(self.head.weight)
+        else:
+            self.decoder = nn.ModuleList(_block(*widths) for widths in ((256 + 128, 64), (64 + 64, 32), (32 + 64, 16)))
+            self.head = nn.Conv2d(16, out_channels, kernel_size=1)
 
     def load_encoder(self, weights: Mapping[str, torch.Tensor]) -> None:
         """Copy the weights of a ResNet-18 for RGB pictures.
@@ -103,10 +114,22 @@ class ResNetUNet(nn.Module):
         quarter = encoder.layer1(encoder.maxpool(half))
         eighth = encoder.layer2(quarter)
         features = encoder.layer3(eighth)
+        if self.linear:
+            return interpolate(self._probe([quarter, eighth, features]), scale_factor=4.0, mode="bilinear").contiguous()
         for block, skipped in zip(self.decoder, (eighth, quarter, half), strict=True):
             features = block(torch.cat([interpolate(features, scale_factor=2.0), skipped], dim=1))
         logits: torch.Tensor = interpolate(self.head(features), scale_factor=2.0, mode="bilinear")
         return logits.contiguous()
+
+    def _probe(self, stages: list[torch.Tensor]) -> torch.Tensor:
+        """Return the linear head's logits at the resolution of the first stage."""
+        assert self.head.bias is not None
+        logits = self.head.bias[:, None, None]
+        for features, weight in zip(stages, torch.split(self.head.weight, list(_STAGE_WIDTHS), dim=1), strict=True):
+            # Each picture is standardised by itself, because a mean over patients would cost privacy.
+            standardised = group_norm(features.contiguous(), features.shape[1], eps=_LEAST_VARIANCE)
+            logits = logits + interpolate(conv2d(standardised, weight), stages[0].shape[2:], mode="bilinear")
+        return logits
 
 
 class ScaledBatchNorm2d(nn.BatchNorm2d):

@@ -22,9 +22,9 @@ def published():
         pytest.skip(f"needs pretrained weights: {refused.detail}")
 
 
-def resnet_plan(channels=("MR",), pretrained=None, trainable=None, **training):
+def resnet_plan(channels=("MR",), pretrained=None, trainable=None, args=None, **training):
     return folders.a_plan(
-        model={"network": {"name": "ResNetUNet", "pretrained": pretrained}, "trainable": trainable},
+        model={"network": {"name": "ResNetUNet", "pretrained": pretrained, "args": args or {}}, "trainable": trainable},
         data={"dataset": "organs", "modalities": channels, "regions": {"liver": ["liver"], "spleen": ["spleen"]}},
         training={"patch": [32, 32, 1], "localSteps": 2, "batchSize": 2} | training,
     )
@@ -78,6 +78,20 @@ def test_only_trainable_tensors_change_also_with_batch_normalisation(privacy, tm
     before, after = read_tensors(first), read_tensors(tmp_path / "s/1.safetensors")
     changed = {name.split(".")[0] for name in before if not np.array_equal(before[name], after[name])}
     assert changed == {"decoder", "head"}
+
+
+def test_a_linear_head_trains_privately_and_loads_from_its_bundle(tmp_path):
+    from fedward_imaging.segmentation.networks import load_network
+    from fedward_imaging.segmentation.prediction.description import describe
+
+    plan = resnet_plan(trainable=["head.*"], args={"linear": True}, differentialPrivacy={"noiseMultiplier": 1})
+    first = agent.create_model(plan, tmp_path)
+
+    agent.run(plan, write_dataset(tmp_path / "data", two_organs()), first, tmp_path / "s", [{"evaluates": False}])
+
+    before, after = read_tensors(first), read_tensors(tmp_path / "s/1.safetensors")
+    assert sum(after[name].size for name in before if not np.array_equal(before[name], after[name])) == 2 * 449
+    assert load_network(describe(plan, None).plan(), tmp_path / "s/1.safetensors").linear
 
 
 def test_differential_privacy_refuses_an_encoder_that_would_learn_statistics(tmp_path):

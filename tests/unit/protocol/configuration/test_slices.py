@@ -41,6 +41,13 @@ def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(d
     assert axis is None or plan.training.patch[axis] == 1
 
 
+def test_with_differential_privacy_pictures_get_a_linear_head_on_the_frozen_encoder():
+    plan = quick(PICTURES, PICTURES, training={"differentialPrivacy": {"targetEpsilon": 8}})
+    assert plan.model.network.pretrained == "timm/resnet18.a1_in1k"
+    assert (plan.model.network.args["linear"], plan.model.trainable) == (True, ("head.*",))
+    assert plan.training.differential_privacy.target_epsilon == 8
+
+
 @pytest.mark.parametrize(
     ("data", "given"),
     [
