@@ -11,6 +11,7 @@ nav:
   - Install: installation.md
   - Tutorials:
       - From scans to a prediction: tutorial.md
+      - From a table to a classifier: tutorial-classification.md
       - On a cluster: tutorial-cluster.md
   - Scans:
       - Data: data.md
@@ -20,6 +21,7 @@ nav:
       - The fedward command: cli.md
       - Automatic configuration: configuration.md
       - The segmentation task: segmentation.md
+      - The classification task: classification.md
       - Training programs: training-programs.md
       - Debug, edit and run again: daily-work.md
       - Jobs: researcher.md

@@ -109,12 +109,13 @@ def run(
     arguments: Sequence[str] = (),
     include: Sequence[str] = (),
     effort: Literal["quick", "full"] | None = None,
+    targets: Sequence[str] = (),
     quiet: bool = False,
 ) -> Run:
     """Run a job on this machine like `fedward run`, and return when it has completed.
 
     Args:
-        source: a training program, a job file or a bundle; None for automatic segmentation.
+        source: a training program, a job file or a bundle; None for a built-in task, configured automatically.
         sites: the data folder of each site.
         external_sites: likewise, of sites that only score the delivered model.
         test_fraction: share of each site's patients on which only the delivered model is scored.
@@ -125,6 +126,7 @@ def run(
         arguments: of the training program.
         include: patterns of files that travel with the training program.
         effort: size and length of automatic training.
+        targets: the columns of `labels.csv` to classify by, as for `--target`; without any, the task segments.
         quiet: print neither progress nor warnings.
 
     Raises:
@@ -132,7 +134,7 @@ def run(
         RunFailedError: it has failed.
         KeyboardInterrupt: after all processes have stopped; the same call resumes the run.
     """
-    for name, value in (("arguments", arguments), ("include", include)):
+    for name, value in (("arguments", arguments), ("include", include), ("targets", targets)):
         if isinstance(value, str):
             raise InputError(f"{name}: takes a list, such as {value.split()}")
     request = Request(
@@ -146,6 +148,7 @@ def run(
         arguments=[str(each) for each in arguments],
         include=include,
         effort=effort,
+        targets=targets,
     )
     chosen = None if out is None else Path(out).expanduser()
     job = request.job_to_run(chosen)

@@ -18,9 +18,9 @@ _NARROWEST_WINDOW = 50.0
 """Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
 
 
-def choose_channels(draft: Draft, pool: Pool) -> int:
-    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
-    found = {name: {channel_name(each.name): each for each in site.channels} for name, site in pool.sites.items()}
+def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
+    """Choose `data.modalities`, and return them in one spelling."""
+    found = _channels_by_site(pool)
     declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
     modalities = draft.choose("data.modalities", declared, "the channels of the sites' data sets")
     wanted = [channel_name(name) for name in modalities]
@@ -32,7 +32,13 @@ def choose_channels(draft: Draft, pool: Pool) -> int:
                 f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; name the channels alike in "
                 "each dataset.json, or set data.modalities to those that all sites have"
             )
+    return wanted
 
+
+def choose_channels(draft: Draft, pool: Pool) -> int:
+    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
+    wanted = choose_modalities(draft, pool)
+    found = _channels_by_site(pool)
     methods = []
     reasons: dict[str, list[str]] = {}
     for name in wanted:
@@ -43,6 +49,10 @@ def choose_channels(draft: Draft, pool: Pool) -> int:
     if len(draft.choose("training.normalization", methods, summary)) != len(wanted):
         raise ConfigurationError(f"training.normalization needs one entry for each channel: {show_names(wanted)}")
     return len(wanted)
+
+
+def _channels_by_site(pool: Pool) -> dict[str, dict[str, ChannelStatistics]]:
+    return {name: {channel_name(each.name): each for each in site.channels} for name, site in pool.sites.items()}
 
 
 def _normalization(draft: Draft, pool: Pool, channel: Mapping[str, ChannelStatistics]) -> tuple[dict[str, Any], str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,15 +11,17 @@ from pydantic import ValidationError
 
 from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
 from fedward_autoconfig.channels import choose_channels
+from fedward_autoconfig.classification import configure_classification
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.geometry import choose_geometry
-from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.pool import Pool, pool_sites
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.regions import choose_regions
 from fedward_autoconfig.schedule import choose_schedule
 from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
+from fedward_protocol.tasks import TaskName
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,17 +37,19 @@ def configure(
     given: Mapping[str, Any],
     *,
     effort: Effort,
+    task: TaskName = "segmentation",
     memory_gib: float = 8,
     has_sites_of_0_2: bool = False,
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
 ) -> Configuration:
-    """Complete a job of the built-in segmentation task.
+    """Complete a job of a built-in task.
 
     Args:
         statistics: by site; their order does not matter.
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
         effort: "quick" for minutes on a CPU, "full" for the best model on GPUs.
+        task: the job's.
         memory_gib: memory for a training step at each site.
         has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
         has_pretrained: whether pretrained weights are available for the first model.
@@ -68,7 +72,11 @@ def configure(
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 
-    pool = pool_sites(statistics)
+    _RULES[task](draft, pool_sites(statistics), memory_gib)
+    return Configuration(draft.spec, tuple(draft.choices))
+
+
+def _configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool)
     if uses_slices(draft, pool):
@@ -80,7 +88,12 @@ def configure(
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)
-    return Configuration(draft.spec, tuple(draft.choices))
+
+
+_RULES: Mapping[TaskName, Callable[[Draft, Pool, float], None]] = {
+    "segmentation": _configure_segmentation,
+    "classification": configure_classification,
+}
 
 
 def _check(draft: Draft) -> None:

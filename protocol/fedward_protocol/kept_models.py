@@ -24,6 +24,7 @@ FILES = (PLAN, MODEL, LOCAL, SCORES, CASES)
 """The site's trainer adds the last three, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+Probability = Annotated[float, Field(ge=0, le=1)]
 
 
 class _Stored(Frozen):
@@ -48,6 +49,7 @@ class Receipt(_Stored):
         needs_local: whether the model is whole only with the site's values of `model.local`.
         files: those that are complete, by name.
         problem: the reason why the model's file is not among them.
+        thresholds: of a classifier, by the key of a class.
     """
 
     version: Literal[1] = 1
@@ -60,6 +62,7 @@ class Receipt(_Stored):
     needs_local: bool
     files: dict[str, KeptFile]
     problem: Annotated[str, Field(pattern=r"^[A-Za-z]*$")] = ""
+    thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
 
     def with_file(self, name: str, file: KeptFile) -> Receipt:
         """Return this with one more complete file."""

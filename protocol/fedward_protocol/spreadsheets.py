@@ -17,6 +17,7 @@ _CONVERTED = re.compile(
 _UID = r"(?!\d{1,3}(\.\d{3})+( |$))\d+(\.\d+){3,}|2\.25\.\d{7,}"
 """A DICOM UID, unless it reads as a number with separators of thousands."""
 _SHOWN_UNCHANGED = re.compile(rf"0|[1-9]\d{{0,8}}|({_UID})( ({_UID}))*")
+_FORMULA = re.compile(r"\s*[=+\-@].|[\t\r\n]", re.DOTALL)
 _NUMBER = re.compile(r"[-+]?(0|[1-9]\d*)(\.\d+)?(e[-+]?\d+)?")
 
 
@@ -53,6 +54,16 @@ def decode_text(content: bytes) -> str:
 def csv_text(rows: Iterable[Iterable[object]]) -> str:
     """Return rows as CSV. Give numbers as numbers, because every text passes through `cell`; None is left empty."""
     return _write(map(cell, row) for row in rows)
+
+
+def exact_csv_text(rows: Iterable[Iterable[object]]) -> str:
+    """Return rows as CSV for programs, which join them by name: only text that could run as a formula is protected."""
+
+    def protected(value: object) -> object:
+        is_formula = isinstance(value, str) and _FORMULA.match(value) and not _NUMBER.fullmatch(value)
+        return f"'{value}" if is_formula else value
+
+    return _write(map(protected, row) for row in rows)
 
 
 def requote(text: str) -> str:

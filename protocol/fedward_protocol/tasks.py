@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from typing import Literal
+
+TaskName = Literal["segmentation", "classification"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,18 +19,22 @@ class BuiltInTask:
         shares_noise: a private update is linear in one noisy sum over all patients, so sites can share the noise.
     """
 
-    name: str
+    name: TaskName
     program: str
     default_metric: str
     shares_noise: bool = False
 
 
 SEGMENTATION = BuiltInTask("segmentation", "fedward_node.trainer.programs.segmentation", default_metric="dice")
+CLASSIFICATION = BuiltInTask(
+    "classification", "fedward_node.trainer.programs.classification", default_metric="auc", shares_noise=True
+)
+TASKS = {task.name: task for task in (SEGMENTATION, CLASSIFICATION)}
 
 BUNDLE_PROGRAM = "fedward_node.trainer.programs.bundle"
 """The module that runs a MONAI bundle, which brings its own task."""
 
 
-def built_in_task(*, has_own_code: bool) -> BuiltInTask | None:
+def built_in_task(name: TaskName | None = None, *, has_own_code: bool) -> BuiltInTask | None:
     """Return the task that trains a model, or None if the job brings a bundle or a script."""
-    return None if has_own_code else SEGMENTATION
+    return None if has_own_code else TASKS[name or SEGMENTATION.name]

@@ -11,7 +11,7 @@ from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.overall import is_gain, is_kept
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
-from fedward_server.scores import Evaluated, combine
+from fedward_server.scores import Evaluated, combine, thresholds
 
 Step = pb.MaskingStep
 
@@ -102,6 +102,8 @@ class JobState:
     previous: events.Model | None = None
     best: events.Model | None = None
     best_score: float | None = None
+    best_thresholds: Mapping[str, float] = field(default_factory=dict)
+    """Of the classes of `data.targets`."""
     evaluations_without_gain: int = 0
     """In a row."""
     last_round: int = 0
@@ -384,4 +386,5 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
     if not is_kept(found, state.best_score, direction):
         return state
     parts = {name: site.part.update.round for name, site in state.sites.items() if site.part}
-    return replace(state, best=model, best_parts=parts, best_score=found)
+    chosen = thresholds(list(reports.values())) if state.plan.data.targets else {}
+    return replace(state, best=model, best_parts=parts, best_score=found, best_thresholds=chosen)

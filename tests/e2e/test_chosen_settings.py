@@ -1,7 +1,8 @@
-"""An automatic job on real nodes: from a hospital's DICOM export to a prediction with its own copy of the model."""
+"""Automatic jobs on real nodes: from a hospital's DICOM export or table to a prediction with its copy of the model."""
 
 from __future__ import annotations
 
+import csv
 import hashlib
 import json
 from functools import partial
@@ -11,14 +12,16 @@ import yaml
 from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
 from hack.kube.waiting import wait_until
 from tests.e2e import liver_scans
+from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
 from fedward_operator.conditions import find
 
 pytestmark = pytest.mark.e2e
 
-CLAIMS = {"south": ("dicom-export", "liver-scans"), "west": ("liver-scans",)}
+CLAIMS = {"south": ("dicom-export", "liver-scans", "lesions"), "west": ("liver-scans", "lesions")}
 """South starts from DICOM, west from NIfTI. The names are those of examples/import-job.yaml."""
 LIVER = {"name": "liver", "volume": {"persistentVolumeClaim": {"claimName": "liver-scans"}}, "share": "statistics"}
+LESIONS = {"name": "lesions", "volume": {"persistentVolumeClaim": {"claimName": "lesions"}}, "share": "statistics"}
 IMPORT = ROOT / "examples/import-job.yaml"
 
 
@@ -32,7 +35,8 @@ def hospitals(federation):
             claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
             kubectl(site, "apply", "-f", "-", manifest=claim)
     yield sites
-    federation.hub.kubectl("delete", "fjob", "automatic", "automatic-for-west", "-n", RESEARCH, "--ignore-not-found")
+    jobs = ("automatic", "automatic-for-west", "diagnosis")
+    federation.hub.kubectl("delete", "fjob", *jobs, "-n", RESEARCH, "--ignore-not-found")
     kubectl(federation.sites["south"], "delete", "-f", str(IMPORT), "--ignore-not-found", "--wait=false")
     for site in sites:
         federation.upgrade_site(site.name, *offering(site), "--set", "policy.keepCaseScores=false")
@@ -44,6 +48,8 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     liver_scans.write_export(bound_volume(south, "dicom-export"))
     import_dicom(south)
     liver_scans.write_nifti(bound_volume(west, "liver-scans"))
+    for number, site in enumerate(hospitals):
+        write_pictures(bound_volume(site, "lesions"), 100 * number, 20)
 
     digest = train_once_statistics_are_shared(federation, hospitals)
     assert resend(federation, west) == digest
@@ -61,6 +67,29 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     own = json.loads((model / "scores.json").read_text())["validation"]["dice"]
     assert own["count"] == (model / "cases.csv").read_text("utf-8").count(",validation,") > 0
     liver_scans.check_prediction(fedward, model, digest, tmp_path)
+
+    classify_and_predict(federation, hospitals, tmp_path / "classification")
+
+
+def classify_and_predict(federation, hospitals, folder):
+    """Run the example's classification in the installed image, and apply west's copy to new pictures."""
+    job = yaml.safe_load((ROOT / "examples/diagnosis.yaml").read_text())
+    job["spec"] |= {"sites": {"names": [site.name for site in hospitals]}, "rounds": {"count": 12}}
+    federation.hub.kubectl("apply", "-f", "-", manifest=job)
+    status = federation.wait_for_end("diagnosis")
+    assert ended(status) == "Completed", status
+    assert status["metrics"]["accuracy"] > 0.7
+
+    published_backbone()
+    west = hospitals[-1]
+    truth = write_pictures(folder / "new", 200, 6)
+    federation.fedward(west.cluster, "models", "get", "diagnosis", "-n", west.namespace, "--out", str(folder / "model"))
+    federation.fedward(
+        west.cluster, "predict", str(folder / "model"), str(folder / "new"), "--out", str(folder / "out")
+    )
+    with (folder / "out/predictions.csv").open(encoding="utf-8", newline="") as file:
+        predicted = {row["case"]: row["predicted"] for row in csv.DictReader(file)}
+    assert predicted == {name: diagnosis for name, (diagnosis, _) in truth.items()}
 
 
 def import_dicom(site):
@@ -94,7 +123,7 @@ def train_once_statistics_are_shared(federation, hospitals):
     assert waiting["reason"] == "StatisticsMissing"
 
     for site in hospitals:
-        federation.upgrade_site(site.name, *offering(site, LIVER), "--set", "policy.keepCaseScores=true")
+        federation.upgrade_site(site.name, *offering(site, LIVER, LESIONS), "--set", "policy.keepCaseScores=true")
     status = federation.wait_for_end("automatic")
 
     assert ended(status) == "Completed", status

@@ -20,7 +20,7 @@ Source = Annotated[
     Path | None,
     typer.Argument(
         help="A job file (YAML), a training program (.py), or the folder of a MONAI bundle. "
-        "Default: the built-in segmentation task, configured automatically from the sites' data."
+        "Default: a built-in task, configured automatically from the sites' data."
     ),
 ]
 Arguments = Annotated[list[str] | None, typer.Argument(help="Arguments of the training program, after --.")]
@@ -31,6 +31,15 @@ Sites = Annotated[
 ExternalSites = Annotated[
     list[str] | None,
     typer.Option("--external-site", metavar="NAME=DIR", help="A site that only scores the delivered model."),
+]
+Targets = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--target",
+        metavar="COLUMN",
+        help="Classify by this column of each site's labels.csv, instead of segmenting. COLUMN=CLASS,CLASS also lists "
+        "the classes; of two, the second is positive.",
+    ),
 ]
 TestFraction = Annotated[
     float | None, typer.Option(help="Share of each site's patients on which only the delivered model is scored.")

@@ -23,7 +23,7 @@ def predict(
     inputs: Annotated[
         list[Path], typer.Argument(metavar="INPUT...", help="Scans, folders of scans, or DICOM exports.")
     ],
-    out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the label maps and volumes.csv.")],
+    out: Annotated[Path, typer.Option(metavar="DIR", help="Folder for the results.")],
     labels_from: Annotated[
         Path | None, typer.Option(metavar="DATASET", help="Use the label values of this data set.")
     ] = None,
@@ -39,18 +39,21 @@ def predict(
         bool, typer.Option("--rtstruct", help="For DICOM, also write an RT Structure Set for planning systems.")
     ] = False,
 ) -> None:
-    """Segment new scans with a trained model: one label map for each, on the scan's own grid.
+    """Apply a trained model to new scans.
 
-    fedward predict run new-scans --out labels
+    fedward predict run new-scans --out results
 
-    A DICOM series also gets a DICOM-SEG. Exits with 1 if a scan failed; the others are still written.
+    A segmentation writes volumes.csv and a label map on each scan's own grid, and for a DICOM series a DICOM-SEG. A
+    classifier writes predictions.csv. Exits with 1 if a scan failed; the others are still written.
     """
     require("node", "fedward predict")
-    from fedward_cli.prediction.batch import predict_all
-    from fedward_cli.prediction.labels import choose_labels
     from fedward_cli.prediction.model import open_model
+    from fedward_cli.prediction.options import Options
+    from fedward_cli.tasks import commands_of
 
     trained = open_model(model)
-    labels = choose_labels(trained, label or (), labels_from)
-    if not predict_all(trained, labels, inputs, out, overwrite=overwrite, rules=rules, rtstruct=rtstruct):
+    commands = commands_of(trained.plan)
+    assert commands is not None
+    options = Options(inputs, out, overwrite, rules, labels=label or (), labels_from=labels_from, rtstruct=rtstruct)
+    if not commands.predict(trained, options):
         raise typer.Exit(FAILED)

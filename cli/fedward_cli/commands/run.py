@@ -17,6 +17,7 @@ from fedward_cli.commands.options import (
     Rounds,
     Sites,
     Source,
+    Targets,
     TestFraction,
     TrainAlone,
 )
@@ -58,10 +59,13 @@ def run(
     external_sites: ExternalSites = None,
     test_fraction: TestFraction = None,
     train_alone: TrainAlone = False,
+    targets: Targets = None,
 ) -> None:
     """Run a job on this machine, with the same processes, certificates and protocol as in a cluster.
 
     fedward run --site north=data/north --site south=data/south
+
+    fedward run --site north=data/north --site south=data/south --target diagnosis
 
     fedward run train.py --site north=data/north --site south=data/south --rounds 5
 
@@ -80,6 +84,7 @@ def run(
         external_sites=external_sites or (),
         test_fraction=test_fraction,
         train_alone=train_alone,
+        targets=targets or (),
     )
     if save:
         _save(request.job(), save)
@@ -114,6 +119,7 @@ def plan(
     external_sites: ExternalSites = None,
     test_fraction: TestFraction = None,
     train_alone: TrainAlone = False,
+    targets: Targets = None,
 ) -> None:
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
     from fedward_cli.deprecated.documents import of_plan
@@ -132,6 +138,7 @@ def plan(
         external_sites=external_sites or (),
         test_fraction=test_fraction,
         train_alone=train_alone,
+        targets=targets or (),
     )
     job = configure_job(request.job(), warn)
     if output is not Format.TEXT:

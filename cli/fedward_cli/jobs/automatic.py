@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_close
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured
-from fedward_protocol.pretrained import PRETRAINED
+from fedward_protocol.pretrained import PRETRAINED, RESNET_18
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 
@@ -29,8 +29,10 @@ _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image"
 _DEFAULT_MEMORY_MIB = 8192
 
 
-def sourceless_spec(out: Path | None = None) -> dict[str, Any]:
+def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
     """Return the spec of a run without a source: automatic, unless `out` has a run that was begun without that."""
+    if targets:
+        return {"model": {"auto": {}}, "data": {"dataset": "data", "targets": list(targets)}}
     if out is not None and Folder(out).plan.exists() and read_configuration(out) is None:
         data = Folder(out).read_plan().data
         return plain_spec(data.model_dump(mode="json", include={"modalities", "regions"}, exclude_none=True))
@@ -93,6 +95,8 @@ def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Call
     try:
         find_weights(weights)
     except RefusedError as refused:
+        if weights is not RESNET_18:  # only that network can do without
+            raise InputError(refused.detail) from refused
         say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {refused.detail}")
         return True
     return False

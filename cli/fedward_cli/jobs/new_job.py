@@ -14,6 +14,7 @@ from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.plan import metric_name
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tasks import CLASSIFICATION
 
 DEFAULT_ROUNDS = 5
 SOURCELESS_NAME = "segmentation"
@@ -51,7 +52,7 @@ def new_job(
     """Return the FederatedJob, and the ConfigMap with its code if it has any.
 
     Args:
-        source: a `.py` file, or the folder of a MONAI bundle; None for the built-in segmentation task.
+        source: a `.py` file, or the folder of a MONAI bundle; None for a built-in task.
         folders: the data of each site.
         arguments: arguments of the training program.
         spec: of a job without a source; by default, the first site's channels and labels and nothing else.
@@ -63,7 +64,8 @@ def new_job(
     if source is None:
         if not folders:
             raise InputError("name a job file, a training program or a bundle, or the data with --site NAME=DIR")
-        return [_job(SOURCELESS_NAME, spec or plain_spec(_data_of(next(iter(folders.values())))))]
+        spec = spec or plain_spec(_data_of(next(iter(folders.values()))))
+        return [_job(CLASSIFICATION.name if spec["data"].get("targets") else SOURCELESS_NAME, spec)]
     path = source.resolve()
     stem = path.parent.name if path.stem == "train" else path.stem  # else most jobs would have the same name
     name = re.sub(r"[^a-z0-9]+", "-", stem.lower()).strip("-")[:50] or "job"

@@ -31,6 +31,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     # The findings say the same as the reader's log, once.
     logging.getLogger("fedward_imaging").addHandler(logging.NullHandler())
     spec = job.job.spec
+    targets = spec.data.wanted_classes
     found = SiteData()
     for site, folder in job.data_folders().items():
         say(f"checking the data of {site}")
@@ -38,7 +39,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         min_cases = max(job.policies[site].spec.privacy.min_cases, 1)
         try:
             threads = min(cores(), _MAX_THREADS)
-            surveyed = survey(folder, spec.data, seed=spec.seed, threads=threads, min_cases=min_cases)
+            surveyed = survey(folder, spec.data, seed=spec.seed, threads=threads, min_cases=min_cases, targets=targets)
         except RefusedError as error:
             message = error.detail or describe(error.reason)
             found.findings.append(Finding(DataWarning(code=error.reason, sites=(site,), message=message)))
@@ -47,7 +48,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         found.findings += _findings(site, surveyed.notices, "affected")
         if surveyed.statistics:
             found.statistics[site] = surveyed.statistics
-    for each in compare_sites(found.statistics):
+    for each in compare_sites(found.statistics, targets=list(targets or ())):
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)
         found.findings.append(Finding(warning))
     return found

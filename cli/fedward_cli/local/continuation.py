@@ -44,6 +44,7 @@ _OUTDATED = (
     "model-card.md",
     "tables/scores.csv",
     "tables/roc.csv",
+    "tables/calibration.csv",
     "run/baselines",
     _CASE_TABLES,
 )

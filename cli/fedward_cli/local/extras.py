@@ -12,6 +12,7 @@ from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
 from fedward_cli.results import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.runs.folder import Folder
+from fedward_cli.tasks import commands_of
 from fedward_protocol.plan import Plan
 
 Train = Callable[..., Awaitable[bool]]
@@ -53,7 +54,9 @@ async def train_baselines(folder: Folder, sites: Mapping[str, Path], train: Trai
 
 
 async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], train: Train) -> None:
-    """Segment a few validation cases of some sites with the delivered model."""
+    """Segment a few validation cases of some sites with the delivered model, if its task has examples."""
+    if not ((commands := commands_of(plan)) and commands.has_examples):
+        return
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
     outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.training_sites[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}

@@ -29,6 +29,7 @@ class Request:
     external_sites: Sequence[str] = ()
     test_fraction: float | None = None
     train_alone: bool = False
+    targets: Sequence[str] = ()
 
     def job(self, resumed: Path | None = None) -> JobFile:
         """Load the job; one without a source is automatic, unless the run in `resumed` was begun without that.
@@ -38,7 +39,7 @@ class Request:
         """
         folders = self._folders()
         changes = [*self._shorthands(), *self.overrides]
-        spec = None if self.source else sourceless_spec(resumed)
+        spec = None if self.source else sourceless_spec(resumed, self._targets())
         job = load_job(self.source, changes, folders, self.arguments, spec=spec, include=self.include)
         if self.effort is None:
             return job
@@ -50,7 +51,7 @@ class Request:
 
     def job_to_run(self, out: Path | None) -> JobFile:
         """Load the job of a run in `out`, or in a numbered folder."""
-        if out or self.source or self.effort:
+        if out or self.source or self.effort or self.targets:
             return self.job(out)
         first = RUNS / SOURCELESS_NAME
         resumed = self.job(first)
@@ -66,10 +67,22 @@ class Request:
                 raise InputError(f"--external-site {name}: a --site has this name or folder, so it is not external")
         return training | external
 
+    def _targets(self) -> list[dict[str, object]]:
+        """Parse COLUMN or COLUMN=CLASS,CLASS."""
+        targets: list[dict[str, object]] = []
+        for option in self.targets:
+            name, has_classes, listed = (part.strip() for part in option.partition("="))
+            classes = [each.strip() for each in listed.split(",")]
+            if not name or (has_classes and (len(classes) < 2 or not all(classes))):
+                raise InputError(f"--target {option}: write it as diagnosis, or as diagnosis=benign,malignant")
+            targets.append({"name": name, "classes": classes} if has_classes else {"name": name})
+        return targets
+
     def _shorthands(self) -> list[str]:
         """Return the options that stand for a field, in the form of `--set`."""
         values = {
             "rounds.count": self.rounds,
+            "data.targets": self._targets() or None,
             "data.testFraction": self.test_fraction,
             "evaluation.trainAlone": self.train_alone or None,
             "evaluation.externalSites": sorted(each.partition("=")[0] for each in self.external_sites) or None,

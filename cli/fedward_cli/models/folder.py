@@ -60,8 +60,8 @@ def write_folder(store: Store, receipt: Receipt, out: Path, weights: Path | None
     return receipt
 
 
-def read_folder(folder: Path) -> tuple[Plan, Path]:
-    """Return the plan and the file with this site's whole model, both checked against the receipt.
+def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
+    """Return the plan and the file with this site's whole model, both checked, and a classifier's thresholds.
 
     Raises:
         InputError: one of them is missing or was changed.
@@ -76,7 +76,7 @@ def read_folder(folder: Path) -> tuple[Plan, Path]:
     for name in (PLAN, weights):
         if name not in receipt.files or not _matches(folder / name, receipt.files[name]):
             raise InputError(f"{folder / name}: is missing, or not the file that the site received; {_AGAIN}")
-    return read_plan(folder), folder / weights
+    return read_plan(folder), folder / weights, receipt.thresholds
 
 
 def read_plan(folder: Path) -> Plan:

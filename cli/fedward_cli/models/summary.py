@@ -9,7 +9,9 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from fedward_cli.models.folder import SITE_MODEL, read_plan
+from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LOCAL, MODEL, SCORES, Receipt, Scores
+from fedward_protocol.plan.evaluation import AUC
 
 _SHOWN_METRICS = 4
 
@@ -19,6 +21,7 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     plan = read_plan(folder)
     yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
     yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
+    yield from (f"classifies by {show_target(target)}" for target in plan.data.targets or ())
     if CASES in receipt.files:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
     local = receipt.files.get(LOCAL)
@@ -39,5 +42,7 @@ def _scores(folder: Path, metric: str) -> Iterator[str]:
         return
     for split, scores in splits.items():
         names = [metric] if metric in scores else sorted(scores)[:_SHOWN_METRICS]
+        if AUC in scores and AUC not in names:
+            names.insert(0, AUC)
         shown = (f"{name} {scores[name].mean:.4g} (n = {scores[name].count})" for name in names)
         yield f"on this site's {split} cases: {', '.join(shown)}"

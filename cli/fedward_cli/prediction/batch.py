@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -43,7 +43,7 @@ def predict_all(
     Raises:
         InputError: nothing can be predicted; `out` is then untouched.
     """
-    cases, warnings = _find_cases(model, inputs, rules)
+    cases, warnings = find_inputs(model, inputs, rules)
     if rtstruct and not any(isinstance(case, DicomCase) for case in cases):
         raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
     output = Output(out, cases, overwrite=overwrite, rtstruct=rtstruct)
@@ -51,19 +51,14 @@ def predict_all(
     typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
     for warning in (*labels.warnings, *warnings):
-        _print(console, f"warning: {warning}")
+        print_line(console, f"warning: {warning}")
     predictor = _load(model, labels)
     algorithm = identify(model.weights)
     output.begin()
 
     written = 0
-    columns = (*Progress.get_default_columns(), MofNCompleteColumn())
-    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
-        tracked = progress.track(cases, description=f"predicting on {predictor.device.type}")
-        for number, case in enumerate(tracked, 1):
-            if not console.is_terminal:
-                _print(console, f"{number}/{len(cases)} {case.name}")
-            written += _predict(predictor, algorithm, case, output, console)
+    for case in with_progress(cases, console, predictor.device.type):
+        written += _predict(predictor, algorithm, case, output, console)
     typer.echo(f"wrote {written} of {len(cases)} label maps to {out}\nvolumes: {output.table}")
     if segs := sum(output.seg_of(case).exists() for case in cases):
         typer.echo(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
@@ -72,7 +67,18 @@ def predict_all(
     return written == len(cases)
 
 
-def _find_cases(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> tuple[list[Case], list[str]]:
+def with_progress(cases: Sequence[Case], console: Console, device: str) -> Iterator[Case]:
+    """Yield the scans, with a progress bar in a terminal and else a line for each."""
+    columns = (*Progress.get_default_columns(), MofNCompleteColumn())
+    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as progress:
+        for number, case in enumerate(progress.track(cases, description=f"predicting on {device}"), 1):
+            if not console.is_terminal:
+                print_line(console, f"{number}/{len(cases)} {case.name}")
+            yield case
+
+
+def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> tuple[list[Case], list[str]]:
+    """Return the scans among the inputs, and warnings about those that are left out."""
     if missing := [path for path in inputs if not path.exists()]:
         raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
     dicom = find_dicom(inputs, model.plan, rules)
@@ -104,21 +110,22 @@ def _predict(predictor: Predictor, algorithm: Algorithm, case: Case, output: Out
             prediction = predictor.predict(case)
         output.add(case, prediction)
     except Exception as error:  # noqa: BLE001 - torch and MONAI raise anything, and the other scans must go on
-        cause = _cause(error)
-        _print(console, f"error: {first_file(case)}: {cause}")
+        cause = cause_of(error)
+        print_line(console, f"error: {first_file(case)}: {cause}")
         output.add_failure(case, cause)
         return False
     for warning in prediction.warnings:
-        _print(console, f"warning: {first_file(case)}: {warning}")
+        print_line(console, f"warning: {first_file(case)}: {warning}")
     return True
 
 
-def _cause(error: BaseException) -> str:
+def cause_of(error: BaseException) -> str:
+    """Return the first line of what went wrong."""
     # MONAI wraps an error in others that only name the transform.
     while isinstance(error, RuntimeError) and error.__cause__ is not None:
         error = error.__cause__
     return str(error).partition("\n")[0] or type(error).__name__
 
 
-def _print(console: Console, line: str) -> None:
+def print_line(console: Console, line: str) -> None:
     console.out(printable(line), highlight=False)

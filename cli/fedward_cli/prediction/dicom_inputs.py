@@ -91,11 +91,11 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
 def _mixed_sequences(cases: Iterable[Case]) -> list[str]:
     series = [stack.series.info for case in cases if isinstance(case, DicomCase) for stack in case.scan.values()]
     count = len({info.description for info in series if info.modality == "MR"})
-    warning = f"MR series of {count} descriptions are all segmented; choose the model's sequence with --rules"
+    warning = f"MR series of {count} descriptions all get a result; choose the model's sequence with --rules"
     warnings = [warning] if count > 1 else []
     if any(info.content in ("raw", "map") for info in series):
         warnings.append(
-            "unprocessed radiographs or maps of a CT are segmented; check that the model was trained on such"
+            "unprocessed radiographs or maps of a CT get a result; check that the model was trained on such"
         )
     return warnings
 

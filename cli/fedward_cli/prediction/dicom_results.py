@@ -54,13 +54,10 @@ def predict_series(
     if rtstruct and not stack.series.info.frame_of_reference:
         notes.append("the series has no frame of reference, so a planning system may refuse the RT Structure Set")
     with TemporaryDirectory(prefix=".", dir=seg.parent) as scratch:
-        # Through NIfTI files, the network gets what it would get from an imported data set.
-        images = {name: Volume(Path(scratch, f"{number}.nii")) for number, name in enumerate(case.scan)}
-        for file, volume in zip(images.values(), read_channels(case.scan, case.rules), strict=True):
-            _save(file.path, volume.values, volume.grid)
-            notes += volume.notes
+        converted, read_notes = as_files(case, Path(scratch))
+        notes += read_notes
         adjust = None if stack.layout.is_regular else partial(_as_on_slices, stack.layout)
-        prediction = predictor.predict(Case(case.name, images, None), adjust)
+        prediction = predictor.predict(converted, adjust)
 
         write_seg(Path(scratch, "seg.dcm"), stack, _masks(prediction), algorithm)
         if rtstruct:
@@ -68,6 +65,25 @@ def predict_series(
             Path(scratch, "rtstruct.dcm").replace(rtstruct)
         Path(scratch, "seg.dcm").replace(seg)
     return replace(prediction, warnings=[*dict.fromkeys(notes), *prediction.warnings])
+
+
+def as_files(case: DicomCase, folder: Path) -> tuple[Case, list[str]]:
+    """Convert a scan to NIfTI files, so that the network gets what it would get from an imported data set.
+
+    Returns:
+        The case of these files, and notes about the series.
+
+    Raises:
+        DicomError: the series cannot be read.
+    """
+    if case.fault:
+        raise DicomError(case.fault[1])
+    images = {name: Volume(folder / f"{number}.nii") for number, name in enumerate(case.scan)}
+    notes: list[str] = []
+    for file, volume in zip(images.values(), read_channels(case.scan, case.rules), strict=True):
+        _save(file.path, volume.values, volume.grid)
+        notes += volume.notes
+    return Case(case.name, images, None), list(dict.fromkeys(notes))
 
 
 def _masks(prediction: Prediction) -> Iterator[tuple[str, NDArray[Any]]]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import filecmp
 import os
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from pydantic import BaseModel
@@ -29,6 +30,7 @@ class TrainedModel:
         run: the folder of its run; None for a bundle alone.
         has_label_names: whether the plan has the labels of each region; a bundle of version 0.1 names only regions.
         has_local_layers: whether the weights include a site's values of `model.local`.
+        thresholds: of a classifier, by the key of a class.
     """
 
     plan: Plan
@@ -36,6 +38,7 @@ class TrainedModel:
     run: Folder | None = None
     has_label_names: bool = True
     has_local_layers: bool = False
+    thresholds: Mapping[str, float] = field(default_factory=dict)
 
 
 class _Versioned(BaseModel):
@@ -77,14 +80,18 @@ def _find(path: Path) -> TrainedModel:
     if path.name in (MODEL, SITE_MODEL):
         path = path.parent
     if (path / RECEIPT).exists():
-        return TrainedModel(*read_folder(path), has_local_layers=True)
+        plan, weights, thresholds = read_folder(path)
+        return TrainedModel(plan, weights, has_local_layers=True, thresholds=thresholds)
     run = Folder(path)
     if not _has_plan(run):
         bundle = run.bundle if run.bundle.is_dir() else run.out
         run = Folder(bundle.parent)
         if not _delivered(run, bundle):
             return _open_bundle(bundle)
-    return TrainedModel(run.read_plan(), run.model, run)
+    plan = run.read_plan()
+    if plan.data.targets and plan.model.is_built_in and run.model.is_file():
+        return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
+    return TrainedModel(plan, run.model, run)
 
 
 def _has_plan(run: Folder) -> bool:
@@ -112,4 +119,5 @@ def _open_bundle(bundle: Path) -> TrainedModel:
     text = file.read_bytes().removeprefix(b"\xef\xbb\xbf")
     if parse(_Versioned, text, str(file)).version > 1:
         raise InputError(f"{file}: is from a newer Fedward; upgrade this one")
-    return TrainedModel(parse(Description, text, str(file)).plan(), bundle / _WEIGHTS)
+    description = parse(Description, text, str(file))
+    return TrainedModel(description.plan(), bundle / _WEIGHTS, thresholds=description.thresholds)

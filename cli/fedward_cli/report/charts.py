@@ -131,3 +131,14 @@ def roc_lines(result: Result, split: SplitScores) -> list[Line]:
         colour = coloured.index(curve.label) if curve.label in coloured else -1
         lines.append(Line(curve.label, f"M{'L'.join(points)}", areas.get(curve.label, math.nan), colour))
     return sorted(lines, key=lambda line: line.colour)
+
+
+def calibration_lines(result: Result, split: SplitScores) -> list[Line]:
+    """Draw each class's calibration in a square of 100, in the colour of its ROC curve."""
+    colours = {line.name: line.colour for line in roc_lines(result, split)}
+    lines = []
+    for curve in result.calibration:
+        if curve.split == split.split:
+            points = (f"{100 * predicted:.1f} {100 * (1 - observed):.1f}" for predicted, observed, _ in curve.points)
+            lines.append(Line(curve.label, f"M{'L'.join(points)}", math.nan, colours.get(curve.label, -1)))
+    return sorted(lines, key=lambda line: line.colour)

@@ -35,7 +35,7 @@ _BUILT_IN_METHOD = ("model.network.", "training.", "data.validationFraction", "d
 def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], board: list[SplitScores]) -> None:
     """Write the card. It contains neither pictures nor paths."""
     settings = read_settings(out)
-    wanted = _METHOD + _BUILT_IN_METHOD if result.segmentation else _METHOD
+    wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
     filters = data.filters(records)
     sites = [
         [site.name, "external test", UNKNOWN, UNKNOWN]

@@ -44,7 +44,7 @@ def write_report(out: Path) -> Path:
     """
     result, records = read_result(out), read_rounds(out)
     found = (metrics for metrics in (*(s.metrics for s in result.sites), *(r.metrics for r in records)))
-    metric = shown_metric(result.metric, (name for metrics in found for name in metrics))
+    metric = shown_metric(result.main_metric, (name for metrics in found for name in metrics))
     board = scoreboard(result)
     task = result.segmentation
     is_2d = task is not None and task.dimensions == 2
@@ -84,6 +84,8 @@ def _plots(metric: str, result: Result, records: tuple[RoundRecord, ...]) -> lis
     titles = {metric: wording.axis_title(metric, result)}
     if result.is_brats:
         titles |= {f"dice_{region}": f"Dice of the {name}" for region, name in brats.NAMES.items()}
+    elif result.metric != result.main_metric:
+        titles[result.metric] = wording.axis_title(result.metric, result)
     elif not result.metric:
         names = by_relevance(name for record in records for name in record.metrics)
         titles |= {name: wording.axis_title(name, result) for name in names[:_MOST_PLOTS]}

@@ -35,7 +35,7 @@ class SplitScores:
         self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
         self._gains = [each for each in scores if each.statistic == "gain"]
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
-        chosen = split_name(result.metric, result.regions)
+        chosen = split_name(result.main_metric, result.regions)
         self.metrics = by_relevance(
             {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}, chosen[0]
         )
@@ -60,7 +60,7 @@ class SplitScores:
     def selection(self) -> str:
         """A sentence with the score that selected the model, if the validation's table has another figure."""
         shown = self.get("", *self.main) if self._is_chosen and self.split == "validation" else None
-        if shown is None or self._result.score is None:
+        if shown is None or self._result.score is None or self._result.main_metric != self._result.metric:
             return ""
         selected = wording.number(self._result.score, shown)
         if selected == _value(shown):
@@ -175,6 +175,8 @@ class SplitScores:
         return "better" if direction * gain.value > 0 else "worse"
 
     def _label_name(self, label: str) -> str:
+        if self._result.classification:
+            return self._result.classification.labels.get(label, label)
         return brats.LABELS.get(label, label) if self._result.is_brats else label
 
 

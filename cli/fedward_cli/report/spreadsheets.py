@@ -11,7 +11,7 @@ from fedward_protocol.spreadsheets import csv_text
 
 
 def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> None:
-    """Write `scores.csv`, `sites.csv`, `rounds.csv`, and `roc.csv` for a classifier."""
+    """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
     folder = out / TABLES
     folder.mkdir(exist_ok=True)
     write_csv(folder / "scores.csv", Score.model_fields, (each.model_dump().values() for each in scores_of(result)))
@@ -23,6 +23,11 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
         write_csv(folder / "roc.csv", ("split", "label", "threshold", "sensitivity", "specificity"), points)
     else:
         (folder / "roc.csv").unlink(missing_ok=True)
+    if result.calibration:
+        groups = ((curve.split, curve.label, *point) for curve in result.calibration for point in curve.points)
+        write_csv(folder / "calibration.csv", ("split", "label", "probability", "share_positive", "cases"), groups)
+    else:
+        (folder / "calibration.csv").unlink(missing_ok=True)
 
 
 def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]]) -> None:

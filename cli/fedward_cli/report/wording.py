@@ -28,6 +28,24 @@ def axis_title(name: str, result: Result) -> str:
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
 
+def decisions(result: Result) -> list[str]:
+    """Return a sentence for each target of a classifier: its classes, and how one of them is predicted."""
+    sentences = []
+    for target in result.classification.targets if result.classification else ():
+        if len(target.classes) != 2:
+            sentences.append(f"{target.name}: the most probable of {', '.join(target.classes)} is predicted.")
+            continue
+        negative, positive = target.classes
+        rule = "0.5, because the validation gave no threshold"
+        if target.threshold is not None:
+            rule = f"{target.threshold:.3g}, the threshold with the best sum of both on the validation cases"
+        sentences.append(
+            f"{target.name}: {positive} is positive, {negative} negative. Sensitivity and specificity are those of a "
+            f"probability from {rule}."
+        )
+    return sentences
+
+
 def figure(score: Score | None) -> str:
     """Return a value with its interval: 0.892 (0.880 to 0.903)."""
     if score is None:

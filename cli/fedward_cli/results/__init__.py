@@ -37,6 +37,8 @@ from fedward_cli.results.records import (
     write_record,
 )
 from fedward_cli.results.result import (
+    Classification,
+    ClassifiedTarget,
     ModelRecord,
     Network,
     Problem,
@@ -47,7 +49,7 @@ from fedward_cli.results.result import (
     scores_of,
 )
 from fedward_cli.results.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
-from fedward_cli.results.scores import SPLITS, RocCurve, Score, Split
+from fedward_cli.results.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split
 
 __all__ = [
     "Amount",
@@ -56,7 +58,10 @@ __all__ = [
     "BaselineRun",
     "Baselines",
     "CONFIGURATION",
+    "CalibrationCurve",
     "Choice",
+    "Classification",
+    "ClassifiedTarget",
     "ClosedRound",
     "Configuration",
     "Count",

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, astuple, dataclass, field, replace
 from statistics import fmean
 from typing import Any
 
 from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
 from fedward_cli.results.records import LARGEST
-from fedward_cli.results.scores import RocCurve, Score, Split
+from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score, Split
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates import roc
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
+from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve
 from fedward_protocol.scores.known_metrics import known_metric
 from fedward_protocol.scores.overall import mean_of_sites
 from fedward_protocol.scores.summaries import Summaries
@@ -26,6 +27,14 @@ class SiteEvaluation:
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
+
+    def at(self, thresholds: Mapping[str, float]) -> SiteEvaluation:
+        """Return this with sensitivity and specificity at the thresholds of some classes."""
+        histograms = {
+            name: at_threshold(each, thresholds[name]) if name in thresholds else each
+            for name, each in self.summaries.histograms.items()
+        }
+        return replace(self, summaries=replace(self.summaries, histograms=histograms))
 
 
 class Pool:
@@ -55,6 +64,14 @@ class Pool:
             )
             for name, histograms in self._classes.items()
             if (points := roc.roc_curve(histograms))
+        ]
+
+    def calibration(self) -> list[CalibrationCurve]:
+        """Return the pooled calibration curve of each class that has enough cases."""
+        return [
+            CalibrationCurve(split=self._split, label=self._label(name), points=tuple(map(astuple, points)))
+            for name, histograms in self._classes.items()
+            if (points := calibration_curve(histograms))
         ]
 
     def _scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:

@@ -21,7 +21,8 @@ from fedward_cli.results.records import (
     Value,
     parse,
 )
-from fedward_cli.results.scores import RocCurve, Score
+from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score
+from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
 
@@ -92,6 +93,23 @@ class Segmentation(Record):
     """The tolerance of surface Dice, in millimetres."""
 
 
+class ClassifiedTarget(Record):
+    """What a classifier predicts. Of two classes the second is positive, from the probability `threshold` upwards."""
+
+    name: str
+    classes: tuple[str, ...]
+    threshold: Amount | None = None
+
+
+class Classification(Record):
+    """What the built-in task classifies."""
+
+    targets: tuple[ClassifiedTarget, ...]
+    dimensions: Literal[2, 3] = 2
+    labels: dict[str, str] = {}
+    """By the `label` of a score, the class as the job spells it."""
+
+
 class Result(Record):
     """`result.json`."""
 
@@ -102,6 +120,7 @@ class Result(Record):
     federation: str = ""
     network: Network | None = None
     segmentation: Segmentation | None = None
+    classification: Classification | None = None
     seed: Count = 0
     attempt: AttemptNumber = 1
     fetched: bool = False
@@ -129,8 +148,19 @@ class Result(Record):
     scores: tuple[Score, ...] = ()
     """The scores of the delivered model, once the run has ended; see `scores_of`."""
     roc: tuple[RocCurve, ...] = ()
+    calibration: tuple[CalibrationCurve, ...] = ()
     score: Value | None = None
     """The overall score of the delivered model in `metric`: the mean over the validation cases, or the pooled AUC."""
+
+    @property
+    def is_built_in(self) -> bool:
+        """Whether a built-in task trained the model, so that `fedward predict` can apply it."""
+        return bool(self.segmentation or self.classification)
+
+    @property
+    def main_metric(self) -> str:
+        """The metric to quote: a classifier's AUC, whichever metric selected it, or else that metric."""
+        return AUC if self.classification else self.metric
 
     @property
     def regions(self) -> tuple[str, ...]:

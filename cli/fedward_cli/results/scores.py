@@ -40,3 +40,12 @@ class RocCurve(Record):
     label: str = ""
     points: tuple[tuple[Amount, Amount, Amount], ...]
     """Threshold, sensitivity and specificity."""
+
+
+class CalibrationCurve(Record):
+    """How often cases of a split are positive, in groups of similar probabilities."""
+
+    split: Split
+    label: str = ""
+    points: tuple[tuple[Amount, Amount, Count], ...]
+    """Mean probability, share of positive cases, and number of cases."""

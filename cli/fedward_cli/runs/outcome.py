@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -21,7 +20,6 @@ from fedward_cli.results import (
     Network,
     Problem,
     Result,
-    Segmentation,
     SiteResult,
     write_record,
 )
@@ -29,16 +27,14 @@ from fedward_cli.results.metrics import overall_metrics, overall_score
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
 from fedward_cli.runs import unchanged
+from fedward_cli.runs.bundles import write_files, write_monai_bundle
 from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
-from fedward_cli.runs.label_values import read_label_values
-from fedward_cli.runs.monai_bundle import bundle_files
 from fedward_cli.runs.observe import History
-from fedward_imaging.datasets.layouts import region_names
+from fedward_cli.tasks import TaskRecords, commands_of
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
@@ -67,10 +63,14 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     sites = tuple(_site(name, plan, history, model_round) for name in plan.sites)
     by_site = {site.name: site.metrics for site in sites}
     pooled_auc = pooled_aucs(history.records).get(model_round)
-    task = _segmentation(plan)
-    regions = task.regions if task else ()
+    commands = commands_of(plan)
+    task = commands.describe(plan, status.thresholds) if commands else TaskRecords()
+    regions = task.segmentation.regions if task.segmentation else ()
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
-    pools = [Pool(split, each, regions) for split, each in evaluations.items()]
+    pools = [
+        Pool(split, {name: each.at(task.thresholds) for name, each in by_name.items()}, regions)
+        for split, by_name in evaluations.items()
+    ]
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
         for number, closed in sorted(history.closed.items())
@@ -97,7 +97,8 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             filters=tuple(each.name for each in plan.privacy.filters),
             patient_privacy=_patient_privacy(plan),
         ),
-        segmentation=task,
+        segmentation=task.segmentation,
+        classification=task.classification,
         seed=plan.seed,
         attempt=attempt.number,
         software=f"fedward {version('fedward')}",
@@ -118,6 +119,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         score=overall_score(plan.evaluation.metric, by_site.values(), pooled_auc),
         scores=tuple(score for pool in pools for score in pool.scores()),
         roc=tuple(curve for pool in pools for curve in pool.curves()),
+        calibration=tuple(curve for pool in pools for curve in pool.calibration()),
         sites=sites,
         nbytes_up=sum(site.nbytes_up for site in sites),
         nbytes_down=sum(site.nbytes_down for site in sites),
@@ -137,18 +139,6 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
 def _wrong_direction(plan: Plan) -> list[Problem]:
     warning = direction_warning(plan.evaluation, plan.data.regions)
     return [Problem(reason=WRONG_DIRECTION, detail=warning)] if warning else []
-
-
-def _segmentation(plan: Plan) -> Segmentation | None:
-    if not plan.model.is_built_in:
-        return None
-    dimensions: Literal[2, 3] = 2 if len(plan.training.patch) == 2 else 3
-    return Segmentation(
-        regions=region_names(plan.data),
-        is_brats=is_brats(region_names(plan.data)),
-        dimensions=dimensions,
-        surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
-    )
 
 
 def _patient_privacy(plan: Plan) -> str:
@@ -209,24 +199,12 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     with source.open("rb") as file, replacing(folder.model) as copied:
         shutil.copyfileobj(file, copied)
     if plan.model.script:
-        _write_files(folder.out / "program", plan.model.script.paths())
+        write_files(folder.out / "program", plan.model.script.paths())
+    elif commands := commands_of(plan):
+        commands.write_bundle(folder, plan, status.thresholds)
     else:
-        _write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
-        copy = folder.bundle / "models" / "model.safetensors"
-        copy.parent.mkdir(exist_ok=True)
-        copy.unlink(missing_ok=True)
-        copy.with_suffix(".pt").unlink(missing_ok=True)  # made from an earlier model
-        try:
-            os.link(folder.model, copy)
-        except OSError:
-            shutil.copyfile(folder.model, copy)
+        write_monai_bundle(folder, plan)
     return sum(prod(spec.shape) for spec in Layout.read(folder.model).specs)
-
-
-def _write_files(folder: Path, files: dict[str, str]) -> None:
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text, encoding="utf-8")
 
 
 def write_ended_job(

@@ -9,6 +9,7 @@ from datetime import timedelta
 from fedward_cli.study.differences import compare
 from fedward_cli.study.leaving import Leaving, allowance_of, what_leaves
 from fedward_cli.study.subject import Subject
+from fedward_cli.tasks import commands_of
 from fedward_node.gateway.accounting import MEANINGFUL_EPSILON, gaussian_cost
 from fedward_node.gateway.disclosure import Allowance
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
@@ -106,8 +107,8 @@ def _data(subject: Subject) -> str:
         text += f" on {inspected.inspected_at[:10]}" if inspected.inspected_at else ""
     else:
         text += ", which has not been counted"
-    if plan.model.is_built_in:
-        text += f". Scans: {_listed(plan.data.modalities)}. Outlines: {_listed(list(plan.data.regions or ['tumour']))}"
+    if commands := commands_of(plan):
+        text += f". Scans: {_listed(plan.data.modalities)}. {commands.labels(plan, _listed)}"
     return text
 
 

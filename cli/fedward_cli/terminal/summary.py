@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
+from fedward_cli.report.wording import decisions
 from fedward_cli.results import MODEL_CARD, TABLES, Result, read_warnings
 from fedward_cli.runs.folder import Folder
 from fedward_protocol.reasons import Reason
@@ -28,6 +29,7 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     board = scoreboard(result)
     for split in board:
         yield from _scores(split, in_detail=split is board[0] or split.split == "external")
+    yield from decisions(result)
     yield from cautions(board)
     if result.metric and result.model and result.model.round < result.rounds_done:
         yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
@@ -39,8 +41,9 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     run = Folder(folder)
     if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
         yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
-    if result.segmentation:
-        yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out labels"
+    if result.is_built_in:
+        out = "labels" if result.segmentation else "results"
+        yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"
 
 
 def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:

@@ -23,6 +23,7 @@ from fedward_node.gateway.model_store import ModelStore
 from fedward_node.gateway.relay import Aggregators, AttendContext
 from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
+from fedward_protocol.classifier import scored_classes
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LOCAL, MODEL, PLAN, SCORES, KeptFile, Receipt
@@ -63,7 +64,7 @@ class Deliveries:
         """
         key = token.plan_digest
         if key not in self._running:
-            self._running[key] = asyncio.create_task(self._receive(token, plan, finish.model))
+            self._running[key] = asyncio.create_task(self._receive(token, plan, finish))
             self._running[key].add_done_callback(lambda _: self._running.pop(key))
         receiving = self._running[key]
         await asyncio.wait({receiving}, timeout=_HEARTBEAT_S)
@@ -73,14 +74,14 @@ class Deliveries:
             await asyncio.wait({receiving}, timeout=_HEARTBEAT_S)
         await context.write(pb.HubMessage(finish=pb.Finish(model=finish.model, kept_files=receiving.result())))
 
-    async def _receive(self, token: JobToken, plan: Plan, model: pb.ModelRef) -> list[str]:
+    async def _receive(self, token: JobToken, plan: Plan, finish: pb.Finish) -> list[str]:
         """Store the model, and return the files that the trainer may add."""
         keep = DEFAULT_KEEP if token.keep_models is None else token.keep_models
-        if not keep or not model.nbytes:
+        if not keep or not finish.model.nbytes:
             return []
         async with self._writers[token.plan_digest]:
             try:
-                receipt = await self._open(token, plan, model)
+                receipt = await self._open(token, plan, finish)
                 if MODEL not in receipt.files:
                     await self._take_model(token, receipt, keep)
                 await self._remove_surplus(token, keep)
@@ -89,8 +90,9 @@ class Deliveries:
                 return []
         return list(_own_files(token, receipt))
 
-    async def _open(self, token: JobToken, plan: Plan, model: pb.ModelRef) -> Receipt:
+    async def _open(self, token: JobToken, plan: Plan, finish: pb.Finish) -> Receipt:
         """Return the job's receipt, which is created at the first announcement."""
+        model = finish.model
         announced = _kept_file(model)
         receipt = self._store.find(token.plan_digest)
         if receipt is not None and receipt.model == announced:
@@ -111,6 +113,7 @@ class Deliveries:
             model=announced,
             needs_local=bool(plan.model.local) and not is_untrained,
             files={PLAN: KeptFile(sha256=token.plan_digest, nbytes=len(text), round=model.round)},
+            thresholds=_thresholds(plan, finish),
         )
         try:
             await asyncio.to_thread(self._store.create, receipt, text)
@@ -224,6 +227,12 @@ class Deliveries:
             job = f"{old.job.namespace}/{old.job.name}"
             await self._audit.write("model_removed", token, removed_job=job, digest=old.model.sha256, keep=keep)
             await asyncio.to_thread(self._store.remove, old)
+
+
+def _thresholds(plan: Plan, finish: pb.Finish) -> dict[str, float]:
+    """Return those of the hub's thresholds that are probabilities of the plan's classes."""
+    keys = [each.key for each in scored_classes(plan.data.targets or ())]
+    return {key: finish.thresholds[key] for key in keys if 0 <= finish.thresholds.get(key, -1) <= 1}
 
 
 def _nbytes(draft: Path) -> int:

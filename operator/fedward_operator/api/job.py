@@ -45,7 +45,7 @@ from fedward_protocol.plan import (
     is_unset,
 )
 from fedward_protocol.plan.model import TensorPatterns
-from fedward_protocol.tasks import BuiltInTask, built_in_task
+from fedward_protocol.tasks import CLASSIFICATION, BuiltInTask, TaskName, built_in_task
 
 _HTTP = r"^https?://[^\s/?#]+(/[^\s?#]*)?$"
 _LONGEST_URI = 2048
@@ -123,13 +123,13 @@ IMAGE_NEEDED = (
 NO_PRIVATE_BUNDLES = "training.differentialPrivacy does not work with model.bundle; use model.network or model.script"
 GPUS_NEEDED = "resources.gpu.count is below model.script.processes; each process needs a GPU"
 UP_TO_TOO_LOW = "upTo is below count, which is the fewest GPUs that a trainer needs"
-AUTO_IS_BUILT_IN = "auto configures the built-in segmentation task; it does not go with bundle or script"
+AUTO_IS_BUILT_IN = "auto configures a built-in task; it does not go with bundle or script"
 MODEL_NEEDED = 'needs exactly one of "network", "bundle" and "script", or "auto"'
 ROUNDS_NEEDED = "rounds.count is required, unless model.auto chooses it"
 
 
 class Auto(Resource):
-    """Automatic configuration of the built-in segmentation task."""
+    """Automatic configuration of a built-in task."""
 
     effort: Literal["quick", "full"] | None = Field(
         None, description="How large a network and how long a training; if left out, full with a GPU and else quick"
@@ -196,13 +196,18 @@ class InitialWeights(Resource):
 
 
 class ModelSource(Resource):
-    """A network for the built-in segmentation task, a MONAI bundle, or a training program."""
+    """A network for a built-in task, a MONAI bundle, or a training program."""
 
+    task: TaskName | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="The built-in task; if left out, classification with data.targets and else segmentation",
+    )
     auto: Auto | None = Field(
         None,
         description="Choose network, data, training and rounds from the sites' statistics; fields that are set win",
     )
-    network: Network | None = Field(None, description="A MONAI network, by name")
+    network: Network | None = Field(None, description="A network, by name")
     bundle: BundleSource | None = Field(None, description="A MONAI bundle with its own training")
     script: ScriptSource | None = Field(None, description="A training program")
     initial: InitialWeights | None = Field(None, description="Initial weights; random if left out")
@@ -214,10 +219,6 @@ class ModelSource(Resource):
         exclude_if=is_unset,
         description="Shell patterns of the only tensors that training changes; the others get no noise and no masks",
     )
-
-    @property
-    def built_in_task(self) -> BuiltInTask | None:
-        return built_in_task(has_own_code=bool(self.bundle or self.script))
 
     @property
     def config_map(self) -> str | None:
@@ -359,6 +360,12 @@ class FederatedJobSpec(deprecated.JobFields):
         exclude_if=is_unset,
         description="If failed sites leave no quorum, wait for their repair instead of failing; not in local runs",
     )
+
+    @property
+    def built_in_task(self) -> BuiltInTask | None:
+        """The task that trains the model, or None for a bundle or a script."""
+        name = self.model.task or (CLASSIFICATION.name if self.data.targets else None)
+        return built_in_task(name, has_own_code=bool(self.model.bundle or self.model.script))
 
     @model_validator(mode="after")
     def _has_rounds(self) -> FederatedJobSpec:

@@ -18,7 +18,7 @@ def training_of(spec: FederatedJobSpec) -> Training:
     """Return the job's training, with the scaling of CT channels that a plan does not imply, such as CTA."""
     default = default_normalization(spec.data.modalities)
     is_implied = default == implied_normalization(spec.data.modalities)
-    if spec.model.built_in_task is None or spec.training.normalization or is_implied:
+    if spec.built_in_task is None or spec.training.normalization or is_implied:
         return spec.training
     return spec.training.model_copy(update={"normalization": default})
 

@@ -165,7 +165,8 @@ class Planner:
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
-        if (warnings := shared.summary(resamples=plan.training.spacing is not None)) is not None:
+        targets = list(plan.data.wanted_classes or ())
+        if (warnings := shared.summary(resamples=plan.training.spacing is not None, targets=targets)) is not None:
             files["warnings.txt"] = warnings
         return files
 

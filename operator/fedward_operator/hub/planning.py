@@ -12,8 +12,8 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_operator.api.common import parse_quantity
-from fedward_operator.api.job import FederatedJob, FederatedJobSpec, ModelSource, quorum_of
-from fedward_operator.hub import evaluation_rules
+from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
+from fedward_operator.hub import evaluation_rules, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
@@ -31,6 +31,7 @@ from fedward_protocol.plan import (
 )
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.privacy import shared_noise
+from fedward_protocol.tasks import SEGMENTATION
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""
@@ -120,6 +121,7 @@ def configured(
             statistics,
             given,
             effort=auto.effort or ("full" if has_gpu else "quick"),
+            task=(job.spec.built_in_task or SEGMENTATION).name,
             memory_gib=memory_gib,
             # The job's own image may be built on any release.
             has_sites_of_0_2=job.spec.image is not None or any(map(_is_before_0_3, versions)),
@@ -181,6 +183,7 @@ def resolve(
     if not findings:
         findings = list(_impossible_numbers(job, ntraining, quorum))
     findings += [FieldError(*each) for each in evaluation_rules.conflicts(spec)]
+    findings += [FieldError(*each) for each in task_rules.conflicts(spec)]
     if spec.model.config_map is not None and code is None:
         findings.append(FieldError(("spec", "model"), f'the ConfigMap "{spec.model.config_map}" was not found'))
     evaluation = evaluation_of(spec)
@@ -196,7 +199,7 @@ def resolve(
         job=JobIdentity(name=job.metadata.name, namespace=job.metadata.namespace, uid=job.metadata.uid),
         sites=names,
         seed=spec.seed,
-        model=_model(spec.model, code or {}, weights),
+        model=_model(spec, code or {}, weights),
         data=spec.data,
         training=training_of(spec),
         rounds=Rounds(
@@ -230,9 +233,12 @@ def resolve(
     return plan
 
 
-def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) -> Model:
+def _model(spec: FederatedJobSpec, code: Mapping[str, str], weights: str | None) -> Model:
+    source = spec.model
     script = source.script
+    task = spec.built_in_task
     return Model(
+        task=task.name if task and task is not SEGMENTATION else None,  # sites of 0.2 do not have the field
         network=source.network,
         bundle=Bundle(files=dict(code)) if source.bundle else None,
         script=Script(files=dict(code), **script.model_dump(exclude={"config_map"})) if script else None,
@@ -244,7 +250,7 @@ def _model(source: ModelSource, code: Mapping[str, str], weights: str | None) ->
 
 def evaluation_of(spec: FederatedJobSpec) -> Evaluation:
     """Return the job's evaluation, with a built-in task's default metric and a well-known metric's direction."""
-    task = spec.model.built_in_task
+    task = spec.built_in_task
     default = task.default_metric if task else ""
     # A program's "val/dice" arrives as val_dice.
     metric = metric_name(spec.evaluation.metric) if spec.evaluation.metric else default

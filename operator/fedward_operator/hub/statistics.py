@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from pydantic import TypeAdapter, ValidationError
@@ -37,12 +37,12 @@ class SharedData:
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
         return Problem("StatisticsMissing", f"model.auto waits for the statistics of every site. {texts}")
 
-    def summary(self, *, resamples: bool) -> str | None:
+    def summary(self, *, resamples: bool, targets: Collection[str] = ()) -> str | None:
         """Return the differences between sites and their warnings, as codes and counts; None if nothing is shared."""
         if not self.statistics:
             return None
         solved = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS) if resamples else ()
-        differences = [each for each in compare_sites(self.statistics) if each.code not in solved]
+        differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
         texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
         for site, warnings in self.warnings.items():
             if counts := {code: count for code, count in warnings.items() if code not in solved}:

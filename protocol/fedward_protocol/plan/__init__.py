@@ -12,7 +12,7 @@ from fedward_protocol.plan.aggregation import (
     TrimmedMean,
 )
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, Name, RegionName, Voxels, is_unset
-from fedward_protocol.plan.data import Data, LabelValue
+from fedward_protocol.plan.data import Data, LabelValue, Target
 from fedward_protocol.plan.document import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.plan.evaluation import (
     MOST_METRICS,
@@ -79,6 +79,7 @@ __all__ = [
     "SharedNoise",
     "SparseVector",
     "Study",
+    "Target",
     "Training",
     "Transport",
     "TrimmedMean",

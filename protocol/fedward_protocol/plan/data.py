@@ -8,6 +8,7 @@ from pydantic import (
     Field,
 )
 
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
 
 
@@ -16,6 +17,24 @@ class LabelValue(Frozen):
 
     region: Annotated[RegionName, Field(description="A key of data.regions")]
     value: Annotated[int, Field(ge=1, le=65535, description="Its value in the label map")]
+
+
+class Target(Frozen):
+    """What a classifier predicts."""
+
+    name: Annotated[str, Field(min_length=1, max_length=LONGEST_NAME, description="A column of labels.csv")]
+    classes: (
+        Annotated[
+            tuple[Annotated[str, Field(min_length=1, max_length=LONGEST_NAME)], ...],
+            Field(
+                min_length=2,
+                max_length=MOST_CLASSES,
+                description="Its values; of two, the second is the positive one. If left out, model.auto lists those "
+                "of all sites",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
 
 class Data(Frozen):
@@ -81,3 +100,15 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    targets: (
+        Annotated[
+            tuple[Target, ...],
+            Field(min_length=1, max_length=MOST_TARGETS, description="What to classify the cases by"),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def wanted_classes(self) -> dict[str, tuple[str, ...]] | None:
+        """The classes of each target, as far as they are listed; None without targets."""
+        return {target.name: target.classes or () for target in self.targets} if self.targets else None

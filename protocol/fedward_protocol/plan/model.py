@@ -11,13 +11,15 @@ from pydantic import (
 )
 
 from fedward_protocol.plan.base import Frozen, is_unset
-from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, built_in_task
+from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """No part begins with a dot, so the path cannot lead out of the program's folder."""
 
 RESNET_UNET = "ResNetUNet"
-"""The one network of the built-in task that is not a class of MONAI's."""
+"""The one network for segmentation that is not a class of MONAI's."""
+DINOV2 = "DINOv2"
+"""The network for classification."""
 
 TensorPatterns = Annotated[
     tuple[Annotated[str, Field(min_length=1, max_length=256)], ...], Field(min_length=1, max_length=64)
@@ -25,17 +27,18 @@ TensorPatterns = Annotated[
 
 
 class Network(Frozen):
-    """A network, by name, trained with the built-in segmentation task."""
+    """A network, by name, trained with a built-in task."""
 
-    name: Annotated[str, Field(max_length=64, description=f"Class of monai.networks.nets, or {RESNET_UNET}")] = (
-        "SegResNet"
-    )
+    name: Annotated[
+        str,
+        Field(max_length=64, description=f"Class of monai.networks.nets, {RESNET_UNET}, or {DINOV2} to classify"),
+    ] = "SegResNet"
     args: Annotated[
         dict[str, JsonValue],
         Field(description="Keyword arguments of the class; channels and classes follow from the data where left out"),
     ] = {}
-    pretrained: Literal["timm/resnet18.a1_in1k"] | None = Field(
-        None, exclude_if=is_unset, description=f"Public weights that the encoder of a {RESNET_UNET} starts from"
+    pretrained: Literal["timm/resnet18.a1_in1k", "facebook/dinov2-small"] | None = Field(
+        None, exclude_if=is_unset, description=f"Public weights that a {RESNET_UNET} or a {DINOV2} starts from"
     )
 
 
@@ -90,8 +93,10 @@ class Script(ScriptOptions):
 
 
 class Model(Frozen):
-    """What is trained: a network with the built-in segmentation task, a MONAI bundle, or a training program."""
+    """What is trained: a network with a built-in task, a MONAI bundle, or a training program."""
 
+    task: TaskName | None = Field(None, exclude_if=is_unset)
+    """None stands for segmentation, as in the plans of earlier releases."""
     network: Network | None = None
     bundle: Bundle | None = None
     script: Script | None = None
@@ -116,7 +121,7 @@ class Model(Frozen):
     @property
     def built_in_task(self) -> BuiltInTask | None:
         """The task that trains it, or None for a bundle or a script."""
-        return built_in_task(has_own_code=bool(self.bundle or self.script))
+        return built_in_task(self.task, has_own_code=bool(self.bundle or self.script))
 
     @property
     def is_built_in(self) -> bool:

@@ -234,3 +234,15 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    penalties: (
+        Annotated[
+            tuple[Annotated[float, Field(gt=0, le=1000)], ...],
+            Field(
+                min_length=1,
+                max_length=32,
+                description="L2 penalties of a classifier's linear head, strongest first; each gets an equal share of "
+                "the rounds, and the model that is best on the validation patients is kept",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)

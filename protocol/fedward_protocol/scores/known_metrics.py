@@ -54,6 +54,7 @@ METRICS = (
     Metric("rmse", "RMSE", "minimize"),
     Metric("error", "error", "minimize"),
     Metric("loss", "loss", "minimize"),
+    Metric("log_loss", "log loss", "minimize", _NOT_NEGATIVE),
 )
 """The most relevant first. Of several in one name the last counts: dice_loss is a loss."""
 

@@ -74,6 +74,12 @@ spec:
                 type: object
                 description: Model to train
                 properties:
+                  task:
+                    type: string
+                    description: The built-in task; if left out, classification with data.targets and else segmentation
+                    enum:
+                    - segmentation
+                    - classification
                   auto:
                     type: object
                     description: Choose network, data, training and rounds from the sites' statistics; fields that are set
@@ -91,11 +97,11 @@ spec:
                         pattern: ^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$
                   network:
                     type: object
-                    description: A MONAI network, by name
+                    description: A network, by name
                     properties:
                       name:
                         type: string
-                        description: 'Class of monai.networks.nets, or ResNetUNet. Default: "SegResNet"'
+                        description: 'Class of monai.networks.nets, ResNetUNet, or DINOv2 to classify. Default: "SegResNet"'
                         maxLength: 64
                       args:
                         type: object
@@ -105,9 +111,10 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       pretrained:
                         type: string
-                        description: Public weights that the encoder of a ResNetUNet starts from
+                        description: Public weights that a ResNetUNet or a DINOv2 starts from
                         enum:
                         - timm/resnet18.a1_in1k
+                        - facebook/dinov2-small
                   bundle:
                     type: object
                     description: A MONAI bundle with its own training
@@ -221,7 +228,7 @@ spec:
                 - rule: has(self.auto) || [has(self.network), has(self.bundle), has(self.script)].exists_one(each, each)
                   message: needs exactly one of "network", "bundle" and "script", or "auto"
                 - rule: '!has(self.auto) || !(has(self.bundle) || has(self.script))'
-                  message: auto configures the built-in segmentation task; it does not go with bundle or script
+                  message: auto configures a built-in task; it does not go with bundle or script
               data:
                 type: object
                 description: Training data
@@ -306,6 +313,32 @@ spec:
                           description: Its value in the label map
                           minimum: 1
                           maximum: 65535
+                  targets:
+                    type: array
+                    description: What to classify the cases by
+                    minItems: 1
+                    maxItems: 32
+                    items:
+                      type: object
+                      description: What a classifier predicts.
+                      required:
+                      - name
+                      properties:
+                        name:
+                          type: string
+                          description: A column of labels.csv
+                          minLength: 1
+                          maxLength: 64
+                        classes:
+                          type: array
+                          description: Its values; of two, the second is the positive one. If left out, model.auto lists those
+                            of all sites
+                          minItems: 2
+                          maxItems: 64
+                          items:
+                            type: string
+                            minLength: 1
+                            maxLength: 64
               sites:
                 type: object
                 description: Participating sites
@@ -603,6 +636,17 @@ spec:
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                  penalties:
+                    type: array
+                    description: L2 penalties of a classifier's linear head, strongest first; each gets an equal share of
+                      the rounds, and the model that is best on the validation patients is kept
+                    minItems: 1
+                    maxItems: 32
+                    items:
+                      type: number
+                      maximum: 1000
+                      minimum: 0
+                      exclusiveMinimum: true
                 default: {}
               rounds:
                 type: object
@@ -1288,30 +1332,31 @@ spec:
           message: a job's name has at most 40 characters, starts with a letter and has no dot
         - rule: '!has(oldSelf.status) || !has(oldSelf.status.planDigest) || ((has(self.spec.managedBy) == has(oldSelf.spec.managedBy)
             && (!has(self.spec.managedBy) || self.spec.managedBy == oldSelf.spec.managedBy)) && (has(self.spec.model) == has(oldSelf.spec.model)
-            && (!has(self.spec.model) || (has(self.spec.model.auto) == has(oldSelf.spec.model.auto) && (!has(self.spec.model.auto)
-            || self.spec.model.auto == oldSelf.spec.model.auto)) && (has(self.spec.model.network) == has(oldSelf.spec.model.network)
-            && (!has(self.spec.model.network) || (has(self.spec.model.network.name) == has(oldSelf.spec.model.network.name)
-            ? !has(self.spec.model.network.name) || self.spec.model.network.name == oldSelf.spec.model.network.name : !has(self.spec.model.auto)
-            && (has(self.spec.model.network.name) ? self.spec.model.network.name == "SegResNet" : oldSelf.spec.model.network.name
-            == "SegResNet")) && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args) && (!has(self.spec.model.network.args)
-            || self.spec.model.network.args == oldSelf.spec.model.network.args)) && (has(self.spec.model.network.pretrained)
-            == has(oldSelf.spec.model.network.pretrained) && (!has(self.spec.model.network.pretrained) || self.spec.model.network.pretrained
-            == oldSelf.spec.model.network.pretrained)))) && (has(self.spec.model.bundle) == has(oldSelf.spec.model.bundle)
-            && (!has(self.spec.model.bundle) || self.spec.model.bundle == oldSelf.spec.model.bundle)) && (has(self.spec.model.script)
-            == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script == oldSelf.spec.model.script))
-            && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial) || self.spec.model.initial
-            == oldSelf.spec.model.initial)) && (has(self.spec.model.local) == has(oldSelf.spec.model.local) && (!has(self.spec.model.local)
-            || self.spec.model.local == oldSelf.spec.model.local)) && (has(self.spec.model.trainable) == has(oldSelf.spec.model.trainable)
-            && (!has(self.spec.model.trainable) || self.spec.model.trainable == oldSelf.spec.model.trainable)))) && (has(self.spec.data)
-            == has(oldSelf.spec.data) && (!has(self.spec.data) || (has(self.spec.data.dataset) == has(oldSelf.spec.data.dataset)
-            && (!has(self.spec.data.dataset) || self.spec.data.dataset == oldSelf.spec.data.dataset)) && (has(self.spec.data.format)
-            == has(oldSelf.spec.data.format) ? !has(self.spec.data.format) || self.spec.data.format == oldSelf.spec.data.format
-            : !has(self.spec.model.auto) && (has(self.spec.data.format) ? self.spec.data.format == "auto" : oldSelf.spec.data.format
-            == "auto")) && (has(self.spec.data.modalities) == has(oldSelf.spec.data.modalities) ? !has(self.spec.data.modalities)
-            || self.spec.data.modalities == oldSelf.spec.data.modalities : !has(self.spec.model.auto) && (has(self.spec.data.modalities)
-            ? self.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"] : oldSelf.spec.data.modalities == ["t1c", "t1n", "t2w",
-            "t2f"])) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions) ||
-            self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
+            && (!has(self.spec.model) || (has(self.spec.model.task) == has(oldSelf.spec.model.task) && (!has(self.spec.model.task)
+            || self.spec.model.task == oldSelf.spec.model.task)) && (has(self.spec.model.auto) == has(oldSelf.spec.model.auto)
+            && (!has(self.spec.model.auto) || self.spec.model.auto == oldSelf.spec.model.auto)) && (has(self.spec.model.network)
+            == has(oldSelf.spec.model.network) && (!has(self.spec.model.network) || (has(self.spec.model.network.name) ==
+            has(oldSelf.spec.model.network.name) ? !has(self.spec.model.network.name) || self.spec.model.network.name == oldSelf.spec.model.network.name
+            : !has(self.spec.model.auto) && (has(self.spec.model.network.name) ? self.spec.model.network.name == "SegResNet"
+            : oldSelf.spec.model.network.name == "SegResNet")) && (has(self.spec.model.network.args) == has(oldSelf.spec.model.network.args)
+            && (!has(self.spec.model.network.args) || self.spec.model.network.args == oldSelf.spec.model.network.args)) &&
+            (has(self.spec.model.network.pretrained) == has(oldSelf.spec.model.network.pretrained) && (!has(self.spec.model.network.pretrained)
+            || self.spec.model.network.pretrained == oldSelf.spec.model.network.pretrained)))) && (has(self.spec.model.bundle)
+            == has(oldSelf.spec.model.bundle) && (!has(self.spec.model.bundle) || self.spec.model.bundle == oldSelf.spec.model.bundle))
+            && (has(self.spec.model.script) == has(oldSelf.spec.model.script) && (!has(self.spec.model.script) || self.spec.model.script
+            == oldSelf.spec.model.script)) && (has(self.spec.model.initial) == has(oldSelf.spec.model.initial) && (!has(self.spec.model.initial)
+            || self.spec.model.initial == oldSelf.spec.model.initial)) && (has(self.spec.model.local) == has(oldSelf.spec.model.local)
+            && (!has(self.spec.model.local) || self.spec.model.local == oldSelf.spec.model.local)) && (has(self.spec.model.trainable)
+            == has(oldSelf.spec.model.trainable) && (!has(self.spec.model.trainable) || self.spec.model.trainable == oldSelf.spec.model.trainable))))
+            && (has(self.spec.data) == has(oldSelf.spec.data) && (!has(self.spec.data) || (has(self.spec.data.dataset) ==
+            has(oldSelf.spec.data.dataset) && (!has(self.spec.data.dataset) || self.spec.data.dataset == oldSelf.spec.data.dataset))
+            && (has(self.spec.data.format) == has(oldSelf.spec.data.format) ? !has(self.spec.data.format) || self.spec.data.format
+            == oldSelf.spec.data.format : !has(self.spec.model.auto) && (has(self.spec.data.format) ? self.spec.data.format
+            == "auto" : oldSelf.spec.data.format == "auto")) && (has(self.spec.data.modalities) == has(oldSelf.spec.data.modalities)
+            ? !has(self.spec.data.modalities) || self.spec.data.modalities == oldSelf.spec.data.modalities : !has(self.spec.model.auto)
+            && (has(self.spec.data.modalities) ? self.spec.data.modalities == ["t1c", "t1n", "t2w", "t2f"] : oldSelf.spec.data.modalities
+            == ["t1c", "t1n", "t2w", "t2f"])) && (has(self.spec.data.regions) == has(oldSelf.spec.data.regions) && (!has(self.spec.data.regions)
+            || self.spec.data.regions == oldSelf.spec.data.regions)) && (has(self.spec.data.patientPattern) == has(oldSelf.spec.data.patientPattern)
             && (!has(self.spec.data.patientPattern) || self.spec.data.patientPattern == oldSelf.spec.data.patientPattern))
             && (has(self.spec.data.validationFraction) == has(oldSelf.spec.data.validationFraction) ? !has(self.spec.data.validationFraction)
             || self.spec.data.validationFraction == oldSelf.spec.data.validationFraction : !has(self.spec.model.auto) && (has(self.spec.data.validationFraction)
@@ -1321,31 +1366,33 @@ spec:
             ? !has(self.spec.data.unreadableCases) || self.spec.data.unreadableCases == oldSelf.spec.data.unreadableCases
             : !has(self.spec.model.auto) && (has(self.spec.data.unreadableCases) ? self.spec.data.unreadableCases == "skip"
             : oldSelf.spec.data.unreadableCases == "skip")) && (has(self.spec.data.labelValues) == has(oldSelf.spec.data.labelValues)
-            && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)))) && (has(self.spec.sites)
-            == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites)) && (has(self.spec.study)
-            == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study)) && (has(self.spec.seed)
-            == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed)) && (has(self.spec.training)
-            == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs) == has(oldSelf.spec.training.localEpochs)
-            ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs == oldSelf.spec.training.localEpochs
-            : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs == 2 : oldSelf.spec.training.localEpochs
-            == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps) && (!has(self.spec.training.localSteps)
-            || self.spec.training.localSteps == oldSelf.spec.training.localSteps)) && (has(self.spec.training.proximal) ==
-            has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal) || self.spec.training.proximal == oldSelf.spec.training.proximal
-            : !has(self.spec.model.auto) && (has(self.spec.training.proximal) ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal
-            == 0.0)) && (has(self.spec.training.batchSize) == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize)
-            || self.spec.training.batchSize == oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize)
-            ? self.spec.training.batchSize == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer)
-            == has(oldSelf.spec.training.optimizer) && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name)
-            == has(oldSelf.spec.training.optimizer.name) ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name
-            == oldSelf.spec.training.optimizer.name : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name)
-            ? self.spec.training.optimizer.name == "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr)
-            == has(oldSelf.spec.training.optimizer.lr) ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr
-            == oldSelf.spec.training.optimizer.lr : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ?
-            self.spec.training.optimizer.lr == 0.0001 : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay)
-            == has(oldSelf.spec.training.optimizer.weightDecay) ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay
-            == oldSelf.spec.training.optimizer.weightDecay : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay)
-            ? self.spec.training.optimizer.weightDecay == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule)
-            == has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
+            && (!has(self.spec.data.labelValues) || self.spec.data.labelValues == oldSelf.spec.data.labelValues)) && (has(self.spec.data.targets)
+            == has(oldSelf.spec.data.targets) && (!has(self.spec.data.targets) || self.spec.data.targets == oldSelf.spec.data.targets))))
+            && (has(self.spec.sites) == has(oldSelf.spec.sites) && (!has(self.spec.sites) || self.spec.sites == oldSelf.spec.sites))
+            && (has(self.spec.study) == has(oldSelf.spec.study) && (!has(self.spec.study) || self.spec.study == oldSelf.spec.study))
+            && (has(self.spec.seed) == has(oldSelf.spec.seed) && (!has(self.spec.seed) || self.spec.seed == oldSelf.spec.seed))
+            && (has(self.spec.training) == has(oldSelf.spec.training) && (!has(self.spec.training) || (has(self.spec.training.localEpochs)
+            == has(oldSelf.spec.training.localEpochs) ? !has(self.spec.training.localEpochs) || self.spec.training.localEpochs
+            == oldSelf.spec.training.localEpochs : !has(self.spec.model.auto) && (has(self.spec.training.localEpochs) ? self.spec.training.localEpochs
+            == 2 : oldSelf.spec.training.localEpochs == 2)) && (has(self.spec.training.localSteps) == has(oldSelf.spec.training.localSteps)
+            && (!has(self.spec.training.localSteps) || self.spec.training.localSteps == oldSelf.spec.training.localSteps))
+            && (has(self.spec.training.proximal) == has(oldSelf.spec.training.proximal) ? !has(self.spec.training.proximal)
+            || self.spec.training.proximal == oldSelf.spec.training.proximal : !has(self.spec.model.auto) && (has(self.spec.training.proximal)
+            ? self.spec.training.proximal == 0.0 : oldSelf.spec.training.proximal == 0.0)) && (has(self.spec.training.batchSize)
+            == has(oldSelf.spec.training.batchSize) ? !has(self.spec.training.batchSize) || self.spec.training.batchSize ==
+            oldSelf.spec.training.batchSize : !has(self.spec.model.auto) && (has(self.spec.training.batchSize) ? self.spec.training.batchSize
+            == 1 : oldSelf.spec.training.batchSize == 1)) && (has(self.spec.training.optimizer) == has(oldSelf.spec.training.optimizer)
+            && (!has(self.spec.training.optimizer) || (has(self.spec.training.optimizer.name) == has(oldSelf.spec.training.optimizer.name)
+            ? !has(self.spec.training.optimizer.name) || self.spec.training.optimizer.name == oldSelf.spec.training.optimizer.name
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.name) ? self.spec.training.optimizer.name ==
+            "Adam" : oldSelf.spec.training.optimizer.name == "Adam")) && (has(self.spec.training.optimizer.lr) == has(oldSelf.spec.training.optimizer.lr)
+            ? !has(self.spec.training.optimizer.lr) || self.spec.training.optimizer.lr == oldSelf.spec.training.optimizer.lr
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.lr) ? self.spec.training.optimizer.lr == 0.0001
+            : oldSelf.spec.training.optimizer.lr == 0.0001)) && (has(self.spec.training.optimizer.weightDecay) == has(oldSelf.spec.training.optimizer.weightDecay)
+            ? !has(self.spec.training.optimizer.weightDecay) || self.spec.training.optimizer.weightDecay == oldSelf.spec.training.optimizer.weightDecay
+            : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.weightDecay) ? self.spec.training.optimizer.weightDecay
+            == 0.0 : oldSelf.spec.training.optimizer.weightDecay == 0.0)) && (has(self.spec.training.optimizer.schedule) ==
+            has(oldSelf.spec.training.optimizer.schedule) ? !has(self.spec.training.optimizer.schedule) || self.spec.training.optimizer.schedule
             == oldSelf.spec.training.optimizer.schedule : !has(self.spec.model.auto) && (has(self.spec.training.optimizer.schedule)
             ? self.spec.training.optimizer.schedule == "constant" : oldSelf.spec.training.optimizer.schedule == "constant"))))
             && (has(self.spec.training.loss) == has(oldSelf.spec.training.loss) ? !has(self.spec.training.loss) || self.spec.training.loss
@@ -1410,37 +1457,38 @@ spec:
             || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps)
             == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
             == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
-            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))))
-            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
-            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
-            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
-            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
-            && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
-            == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
-            && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline
-            == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto) && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline
-            == "30m" : oldSelf.spec.rounds.deadline == "30m")) && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace)
-            && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation)
-            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation
-            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure)
-            && !has(self.spec.aggregation.serverLearningRate) && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2)
-            && !has(self.spec.aggregation.tau) && !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine)
-            && !has(self.spec.aggregation.keep) && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim)
-            : oldSelf.spec.aggregation.algorithm == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate)
-            && !has(oldSelf.spec.aggregation.beta1) && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau)
-            && !has(oldSelf.spec.aggregation.serverMomentum) && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep)
-            && !has(oldSelf.spec.aggregation.maxNorm) && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy)
-            == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation)
-            == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every)
-            ? !has(self.spec.evaluation.every) || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto)
-            && (has(self.spec.evaluation.every) ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) &&
-            (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) ||
-            self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric)
-            ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric == "")) && (has(self.spec.evaluation.direction)
-            == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction) || self.spec.evaluation.direction
-            == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction) ? self.spec.evaluation.direction
-            == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics) ==
-            has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
+            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
+            && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties)
+            || self.spec.training.penalties == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
+            && (!has(self.spec.rounds) || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count)
+            || self.spec.rounds.count == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience)
+            && (!has(self.spec.rounds.patience) || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum)
+            == has(oldSelf.spec.rounds.quorum) && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum))
+            && (has(self.spec.rounds.minSites) == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) ||
+            self.spec.rounds.minSites == oldSelf.spec.rounds.minSites)) && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline)
+            ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto)
+            && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline == "30m" : oldSelf.spec.rounds.deadline == "30m"))
+            && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace) && (!has(self.spec.rounds.grace) || self.spec.rounds.grace
+            == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation)
+            || self.spec.aggregation == oldSelf.spec.aggregation : !has(self.spec.model.auto) && (has(self.spec.aggregation)
+            ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure) && !has(self.spec.aggregation.serverLearningRate)
+            && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2) && !has(self.spec.aggregation.tau) &&
+            !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine) && !has(self.spec.aggregation.keep)
+            && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim) : oldSelf.spec.aggregation.algorithm
+            == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate) && !has(oldSelf.spec.aggregation.beta1)
+            && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau) && !has(oldSelf.spec.aggregation.serverMomentum)
+            && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep) && !has(oldSelf.spec.aggregation.maxNorm)
+            && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy)
+            || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) &&
+            (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every) ? !has(self.spec.evaluation.every)
+            || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto) && (has(self.spec.evaluation.every)
+            ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) && (has(self.spec.evaluation.metric)
+            == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) || self.spec.evaluation.metric == oldSelf.spec.evaluation.metric
+            : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric) ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric
+            == "")) && (has(self.spec.evaluation.direction) == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction)
+            || self.spec.evaluation.direction == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction)
+            ? self.spec.evaluation.direction == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics)
+            == has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
             == oldSelf.spec.evaluation.maxMetrics)) && (has(self.spec.evaluation.externalSites) == has(oldSelf.spec.evaluation.externalSites)
             && (!has(self.spec.evaluation.externalSites) || self.spec.evaluation.externalSites == oldSelf.spec.evaluation.externalSites))
             && (has(self.spec.evaluation.trainAlone) == has(oldSelf.spec.evaluation.trainAlone) && (!has(self.spec.evaluation.trainAlone)

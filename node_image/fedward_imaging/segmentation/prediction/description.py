@@ -5,21 +5,25 @@ A bundle is passed on, so the file names neither the sites nor the federation.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Literal
 
+from pydantic import Field
+
+from fedward_protocol.kept_models import Probability
 from fedward_protocol.plan import Data, Frozen, JobIdentity, LabelValue, Model, Network, Plan, Rounds, Training
 
 DESCRIPTION = "configs/fedward.json"
 
 
 class Description(Frozen):
-    """A model of the built-in task; the fields are those of its plan."""
+    """A model of a built-in task: fields of its plan, and a classifier's thresholds."""
 
     version: Literal[1] = 1
     model: Model
     data: Data
     training: Training
+    thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)
 
     def plan(self) -> Plan:
         """Return a plan without rounds that predicts as the original does."""
@@ -34,9 +38,16 @@ class Description(Frozen):
         )
 
 
-def describe(plan: Plan, label_values: Sequence[LabelValue] | None) -> Description:
+def describe(
+    plan: Plan, label_values: Sequence[LabelValue] | None, thresholds: Mapping[str, float] | None = None
+) -> Description:
     """Describe a plan's model, with the values of its regions if they are known."""
-    model = Model(network=plan.model.network or Network(), local=plan.model.local, trainable=plan.model.trainable)
+    model = Model(
+        task=plan.model.task,
+        network=plan.model.network or Network(),
+        local=plan.model.local,
+        trainable=plan.model.trainable,
+    )
     values = tuple(label_values) if label_values else None
     data = plan.data.model_copy(update={"patient_pattern": None, "label_values": values})
-    return Description(model=model, data=data, training=plan.training)
+    return Description(model=model, data=data, training=plan.training, thresholds=dict(thresholds or {}))

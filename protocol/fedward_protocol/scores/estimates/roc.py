@@ -145,7 +145,7 @@ class _Side:
 
     def __init__(self, groups: Sequence[Group]) -> None:
         self.groups = groups
-        self.sites = [_spread(group) for group in groups]
+        self.sites = [spread(group) for group in groups]
         self.total: Floats = np.sum(self.sites, axis=0)
         self.cases = sum(group.cases for group in groups)
         self.patients = sum(group.patients for group in groups)
@@ -252,7 +252,8 @@ def _range(cell: Cell) -> tuple[int, int]:
     return max(0, round(centre - radius)), min(_BINS, round(centre + radius) + 1)
 
 
-def _spread(group: Group) -> Floats:
+def spread(group: Group) -> Floats:
+    """Return the cases in each bin, those of a cell evenly over its range."""
     counts = np.zeros(_BINS)
     for cell in group.cells:
         start, stop = _range(cell)

@@ -1,0 +1,226 @@
+"""Classification without settings, with differential privacy, and with ten times the images.
+
+`python -m bench classification DIR [OUT [PARTS]]` takes a folder with one data set of pictures for each hospital, whose
+labels.csv has the columns image, patient and diagnosis. PARTS are some of `quick,private,shared,scale,full`. The last
+is not run by default. Run it again to resume. OUT is out/classification by default.
+"""
+
+from __future__ import annotations
+
+import csv
+import json
+import os
+import pickle
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+import numpy as np
+import torch
+from PIL import Image
+from sklearn.linear_model import LogisticRegression
+from sklearn.metrics import roc_auc_score
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import StandardScaler
+
+from bench import Row
+from bench.accuracy import FEDWARD, cpu_seconds
+from bench.hospitals import hold_out_test_patients
+from bench.paper import read_plan
+from fedward_imaging.classification import head
+from fedward_imaging.classification.inference import FrozenFeatures
+from fedward_imaging.classification.pictures import pictures_of
+from fedward_imaging.classification.private_fit import PrivateFit
+from fedward_imaging.datasets.examples import load_examples
+from fedward_imaging.training.pretrained import find_weights
+from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol.plan import Plan
+from fedward_protocol.pretrained import DINOV2_SMALL
+
+TARGET = "diagnosis"
+SIMULATED_SITES = 13
+DRAWS = 20
+PRIVATE = "--set=training.differentialPrivacy"
+
+
+def rows(source: str = "", out: str = "out/classification", parts: str = "quick,private,shared,scale") -> Iterator[Row]:
+    hospitals = sorted(path.parent for path in Path(source).glob("*/labels.csv")) if source else []
+    if len(hospitals) < 2:
+        sys.exit("name a folder with a data set for each hospital: python -m bench classification breast-ultrasound")
+    folder = Path(out).resolve()
+    wanted = parts.split(",")
+    if set(wanted) - {"scale"}:
+        yield from accuracy(Study(hospitals, folder), wanted)
+    if "scale" in wanted:
+        yield from scale(folder / "scale")
+
+
+def accuracy(study: Study, wanted: Sequence[str]) -> Iterator[Row]:
+    quick = study.run("quick", study.sites, "--effort=quick")
+    plan = read_plan(study.folder / "quick")
+    pooled = study.pooled_fit(plan, with_validation=False)
+    yield Row("AUC: plain fit on the pooled training patients", pooled)
+    yield Row("AUC: the same with the validation patients", study.pooled_fit(plan, with_validation=True))
+    yield Row("AUC: no settings", quick["auc"], "", round(pooled - 0.01, 3), at_least=True)
+    yield Row("its CPU time", quick["cpu"] / 60, "min")
+    yield Row("its duration", quick["seconds"] / 60, "min", 5)
+    if "private" in wanted:
+        found = study.run("private", study.sites, f"{PRIVATE}.targetEpsilon=8")
+        yield Row("AUC: epsilon 8", found["auc"], "", round(pooled - 0.05, 3), at_least=True)
+        yield from study.other_draws("private", study.sites)
+    if "shared" in wanted:
+        sites = study.simulated_sites()
+        found = study.run("shared", sites, f"{PRIVATE}.targetEpsilon=3", f"{PRIVATE}.sharedNoise.colludingSites=1")
+        yield Row(
+            f"AUC: epsilon 3, shared by {len(sites)} sites", found["auc"], "", round(pooled - 0.06, 3), at_least=True
+        )
+        yield from study.other_draws("shared", sites)
+    if "full" in wanted:
+        found = study.run("full", study.sites, "--effort=full")
+        yield Row("AUC: fine-tuned", found["auc"])
+        yield Row("its CPU time", found["cpu"] / 60, "min")
+
+
+class Study:
+    """The hospitals' data sets, each without a quarter of its patients, on whom all models are scored."""
+
+    def __init__(self, hospitals: Sequence[Path], folder: Path) -> None:
+        self.folder = folder
+        self.sites = {each.name: hold_out_test_patients(each, folder / "data" / each.name) for each in hospitals}
+        self._tests = [site.with_name("test") for site in self.sites.values()]
+        self._features: dict[str, np.ndarray] = {}
+
+    def run(self, name: str, sites: Mapping[str, Path], *options: str) -> dict[str, float]:
+        """Train, and score `predictions.csv`; or return what an earlier call stored."""
+        stored = self.folder / f"{name}.json"
+        if not stored.exists():
+            run = self.folder / name
+            started = time.monotonic()
+            named = [f"--site={site}={path}" for site, path in sites.items()]
+            cpu = cpu_seconds(*FEDWARD, "run", *named, "--target", TARGET, *options, "--out", run)
+            seconds = time.monotonic() - started
+            truth = {image.stem: row[TARGET] for test in self._tests for image, row in labelled(test)}
+            images = [image for test in self._tests for image, _ in labelled(test)]
+            cpu_seconds(*FEDWARD, "predict", run, *images, "--out", run / "found", "--overwrite")
+            positive = read_plan(run).data.targets[0].classes[1]
+            found = read_table(run / "found" / "predictions.csv")
+            scores = [float(row[f"probability_{positive}"]) for row in found]
+            auc = roc_auc_score([truth[row["case"]] == positive for row in found], scores)
+            stored.write_text(json.dumps({"auc": auc, "cpu": cpu, "seconds": seconds}))
+        return json.loads(stored.read_text())
+
+    def pooled_fit(self, plan: Plan, *, with_validation: bool) -> float:
+        """Return the AUC of scikit-learn's logistic regression with C = 0.01 on the same features."""
+        splits = [self._load(site, plan) for site in self.sites.values()]
+        examples = [each for split in splits for each in split.training + (split.validation if with_validation else [])]
+        model = make_pipeline(StandardScaler(), LogisticRegression(C=0.01, max_iter=500))
+        model.fit([each.kept for each in examples], [each.classes[0] for each in examples])
+        features, classes = self._test_cases(plan)
+        return float(roc_auc_score(classes, model.decision_function(features)))
+
+    def other_draws(self, name: str, sites: Mapping[str, Path]) -> Iterator[Row]:
+        """Repeat a private run's rounds in this process, because one draw of the noise says little."""
+        plan = read_plan(self.folder / name)
+        fits = []
+        for site in sites.values():
+            examples = self._load(site, plan).training
+            columns = ([each.kept for each in examples], [each.classes for each in examples])
+            fits.append(
+                PrivateFit(*map(np.array, columns), [each.patient for each in examples], [1], PrivateSums(plan))
+            )
+        features, classes = self._test_cases(plan)
+        scores = []
+        for _ in range(DRAWS):
+            model = head.first_head(features.shape[1], 1)
+            for number in range(1, plan.rounds.count + 1):
+                submitted = [{key: values.copy() for key, values in model.items()} for _ in fits]
+                for fit, tensors in zip(fits, submitted, strict=True):
+                    fit.take_round(tensors, number, plan)
+                weights = [fit.patients for fit in fits]
+                model = {key: np.average([each[key] for each in submitted], 0, weights) for key in model}
+            scores.append(roc_auc_score(classes, head.logits_of(features, model)[:, 0]))
+        yield Row(f"mean of {DRAWS} more draws of the noise", float(np.mean(scores)))
+        yield Row("their standard deviation", float(np.std(scores, ddof=1)))
+
+    def simulated_sites(self) -> dict[str, Path]:
+        """Deal the patients of all hospitals to equal sites."""
+        sites = {f"site-{number:02}": self.folder / "simulated" / f"{number:02}" for number in range(SIMULATED_SITES)}
+        cases = [case for site in self.sites.values() for case in labelled(site)]
+        patients = sorted({row["patient"] for _, row in cases})
+        for number, site in enumerate(sites.values()):
+            own = [(image, row) for image, row in cases if row["patient"] in patients[number::SIMULATED_SITES]]
+            site.mkdir(parents=True, exist_ok=True)
+            for image, _ in own:
+                shutil.copyfile(image, site / image.name)
+            write_labels(site, [(image.name, row["patient"], row[TARGET]) for image, row in own])
+        return sites
+
+    def _test_cases(self, plan: Plan) -> tuple[np.ndarray, list[int]]:
+        examples = [each for test in self._tests for each in self._load(test, plan, is_external=True).test]
+        return np.array([each.kept for each in examples]), [each.classes[0] for each in examples]
+
+    def _load(self, site: Path, plan: Plan, *, is_external: bool = False):
+        """Read a data set as its trainer does. Each picture's features are computed once, and kept in a file."""
+        stored = self.folder / "features.pickle"
+        if not self._features:
+            self._compute = FrozenFeatures(plan, find_weights(DINOV2_SMALL), torch.device("cpu"))
+            self._features = pickle.loads(stored.read_bytes()) if stored.exists() else {}
+
+        def keep(case, scan):
+            name = next(iter(case.files)).name
+            if name not in self._features:
+                self._features[name] = self._compute(pictures_of(scan.image, plan))
+            return self._features[name]
+
+        split = load_examples(site, plan.data, plan.data.wanted_classes, plan.seed, keep, is_external=is_external)
+        stored.write_bytes(pickle.dumps(self._features))
+        return split
+
+
+def scale(folder: Path) -> Iterator[Row]:
+    """Run two sites with generated pictures. These are small, so that the backbone does not hide other costs."""
+    measured = []
+    for images in (500, 5000):
+        options = [
+            f"--site={name}={generated(folder / f'{name}-{images}', images // 2)}" for name in ("north", "south")
+        ]
+        options += ["--target", TARGET, "--effort=quick", "--set=training.patch=[28, 28]", "--set=rounds.patience=99"]
+        shutil.rmtree(folder / f"run-{images}", ignore_errors=True)
+        process = subprocess.Popen(
+            [sys.executable, *FEDWARD, "run", *options, "--out", folder / f"run-{images}"], stdout=2
+        )
+        _, status, usage = os.wait4(process.pid, 0)
+        if status:
+            sys.exit(f"the run with {images} images failed")
+        measured.append((usage.ru_utime + usage.ru_stime, usage.ru_maxrss / 1024))
+        yield Row(f"CPU time with {images:,} images", measured[-1][0], "s")
+        yield Row("its largest process", measured[-1][1], "MB")
+    yield Row("ten times the images: CPU time", measured[1][0] / measured[0][0], "x", 11)
+    yield Row("ten times the images: memory", measured[1][1] / measured[0][1], "x", 1.2)
+
+
+def generated(site: Path, images: int) -> Path:
+    """Write pictures of noise, of which those of the second class are brighter."""
+    site.mkdir(parents=True, exist_ok=True)
+    random = np.random.default_rng(list(site.name.encode()))
+    for number in range(images):
+        Image.fromarray(random.integers(0, 200 + 20 * (number % 2), (64, 64), np.uint8)).save(site / f"n{number}.png")
+    write_labels(site, [(f"n{number}.png", f"p{number}", ("no", "yes")[number % 2]) for number in range(images)])
+    return site
+
+
+def labelled(site: Path) -> list[tuple[Path, dict[str, str]]]:
+    return [(site / row["image"], row) for row in read_table(site / "labels.csv")]
+
+
+def read_table(path: Path) -> list[dict[str, str]]:
+    with path.open(encoding="utf-8-sig", newline="") as file:
+        return list(csv.DictReader(file))
+
+
+def write_labels(site: Path, rows: Sequence[Sequence[str]]) -> None:
+    with (site / "labels.csv").open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file).writerows([("image", "patient", TARGET), *rows])

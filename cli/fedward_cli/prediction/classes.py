@@ -1,0 +1,141 @@
+"""`fedward predict` for a classifier: one row of `predictions.csv` for each scan."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+
+import typer
+from rich.console import Console
+
+from fedward_cli.errors import InputError, printable
+from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, with_progress
+from fedward_cli.prediction.dicom_inputs import DicomCase
+from fedward_cli.prediction.dicom_results import as_files
+from fedward_cli.prediction.model import TrainedModel
+from fedward_cli.prediction.options import Options
+from fedward_cli.prediction.output import first_file
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.unlabelled import with_distinct_names
+from fedward_protocol import classifier
+from fedward_protocol.files import replacing
+from fedward_protocol.plan import Target
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.spreadsheets import exact_csv_text
+
+if TYPE_CHECKING:
+    from fedward_imaging.classification.predictor import Prediction, Predictor
+
+TABLE = "predictions.csv"
+
+
+def classify_all(model: TrainedModel, options: Options) -> bool:
+    """Write the table, and return whether every scan has a class. A scan that fails has a row with the cause.
+
+    Raises:
+        InputError: nothing can be predicted; `--out` is then untouched.
+    """
+    table = _check_options(options)
+    found, warnings = find_inputs(model, options.inputs, options.rules)
+    cases = _named_after_files(found)
+    console = Console(stderr=True)
+    typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
+    for line in _decision_rules(model):
+        typer.echo(printable(line))
+    for warning in warnings:
+        print_line(console, f"warning: {warning}")
+    predictor = _load(model)
+
+    header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]
+    written = 0
+    options.out.mkdir(parents=True, exist_ok=True)
+    table.unlink(missing_ok=True)  # an interrupted call must not leave the results of another model
+    with replacing(table) as file:
+        file.write(_encoded(header))
+        for case in with_progress(cases, console, predictor.device.type):
+            try:
+                prediction = _predict(predictor, case, options.out)
+            except Exception as error:  # noqa: BLE001 - torch raises anything, and the other scans must go on
+                print_line(console, f"error: {first_file(case)}: {cause_of(error)}")
+                empty = [None] * (len(header) - 3)
+                file.write(_encoded([case.name, *empty, first_file(case), f"failed: {cause_of(error)}"]))
+                continue
+            for warning in prediction.warnings:
+                print_line(console, f"warning: {first_file(case)}: {warning}")
+            file.write(_encoded([case.name, *_cells(prediction), first_file(case), ". ".join(prediction.warnings)]))
+            written += 1
+    typer.echo(f"classified {written} of {len(cases)} scans, for research only: {table}")
+    return written == len(cases)
+
+
+def _check_options(options: Options) -> Path:
+    """Return the table's path."""
+    given = {"--label": options.labels, "--labels-from": options.labels_from, "--rtstruct": options.rtstruct}
+    if unusable := [flag for flag, value in given.items() if value]:
+        raise InputError(f"{unusable[0]}: applies to segmentation, and this model classifies; leave it out")
+    if options.out.exists() and not options.out.is_dir():
+        raise InputError(f"--out {options.out}: is a file; name a folder")
+    table = options.out / TABLE
+    if table.exists() and not options.overwrite:
+        raise InputError(f"{table}: exists already; choose another --out, or add --overwrite")
+    return table
+
+
+def _named_after_files(cases: Sequence[Case]) -> list[Case]:
+    """Name a scan of one file as that file, also with a channel's number, so that it is found in a table of labels."""
+    named = []
+    for case in cases:
+        files = set(case.files)
+        is_one_file = len(files) == 1 and not isinstance(case, DicomCase)
+        named.append((files.pop() if is_one_file else Path(case.name).absolute(), case))
+    return with_distinct_names(named)
+
+
+def _decision_rules(model: TrainedModel) -> Iterator[str]:
+    thresholds = classifier.thresholds_by_target(model.plan.data, model.thresholds)
+    for number, target in enumerate(model.plan.data.targets or ()):
+        classes = target.classes or ()
+        if number in thresholds:
+            rule = f"{classes[1]} from a probability of {thresholds[number]:.3g}, as chosen on the validation patients"
+            yield f"{target.name}: {rule}; else {classes[0]}"
+        else:
+            yield f"{target.name}: the most probable of {', '.join(classes)}"
+
+
+def _load(model: TrainedModel) -> Predictor:
+    # torch takes seconds to import, so the arguments are checked first.
+    from fedward_imaging.classification.predictor import Predictor
+
+    try:
+        return Predictor(model.plan, model.weights, model.thresholds)
+    except RefusedError as error:
+        raise InputError(f"{model.weights}: {error.detail or error}") from error
+
+
+def _predict(predictor: Predictor, case: Case, out: Path) -> Prediction:
+    if not isinstance(case, DicomCase):
+        return predictor.predict(case)
+    with TemporaryDirectory(prefix=".", dir=out) as scratch:
+        converted, notes = as_files(case, Path(scratch))
+        prediction = predictor.predict(converted)
+    return replace(prediction, warnings=[*notes, *prediction.warnings])
+
+
+def _columns(targets: Sequence[Target]) -> Iterator[str]:
+    for target in targets:
+        infix = f"_{target.name}" if len(targets) > 1 else ""
+        yield f"predicted{infix}"
+        yield from (f"probability{infix}_{name}" for name in target.classes or ())
+
+
+def _cells(prediction: Prediction) -> Iterator[object]:
+    for predicted, probabilities in zip(prediction.classes, prediction.probabilities, strict=True):
+        yield predicted
+        yield from probabilities
+
+
+def _encoded(row: Sequence[object]) -> bytes:
+    return exact_csv_text([row]).encode(errors="backslashreplace")

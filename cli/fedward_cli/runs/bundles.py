@@ -1,0 +1,70 @@
+"""Write the folder `bundle`: a delivered model with all that is needed to apply it, to pass on."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+
+from fedward.weights import read_weights
+from fedward_cli.runs.folder import Folder
+from fedward_cli.runs.label_values import read_label_values
+from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_imaging.classification.head import SOLVER
+from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
+from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.classifier import architecture_of
+from fedward_protocol.plan import Plan
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import read_tensors, write_tensors
+
+
+def write_monai_bundle(folder: Folder, plan: Plan) -> None:
+    """Write the bundle of a segmentation, or return a job's own one with its weights."""
+    write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
+    _link(folder.model, _cleared_weights(folder))
+
+
+def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
+    """Write a classifier. A linear head gets its backbone if this machine has it, and loses the solver's gradients."""
+    description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
+    files = {DESCRIPTION: json.dumps(description, indent=2) + "\n"}
+    if plan.model.network and plan.model.network.pretrained:
+        files["NOTICE"] = f"This model is built on {DINOV2_SMALL.credit()}.\n"
+    write_files(folder.bundle, files)
+    weights = _cleared_weights(folder)
+    if not architecture_of(plan.model).is_frozen:
+        _link(folder.model, weights)
+        return
+    head = {name: values for name, values in read_tensors(folder.model).items() if not name.startswith(SOLVER)}
+    try:
+        backbone = read_weights(find_weights(DINOV2_SMALL))
+    except RefusedError:  # `fedward predict` then looks for it, and reports how to get it
+        backbone = {}
+    write_tensors(weights, backbone | head)
+
+
+def write_files(folder: Path, files: Mapping[str, str]) -> None:
+    """Write texts by their paths in a folder."""
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text, encoding="utf-8")
+
+
+def _cleared_weights(folder: Folder) -> Path:
+    """Return the path of the bundle's weights, without the files of an earlier model."""
+    path = folder.bundle / "models" / "model.safetensors"
+    path.parent.mkdir(exist_ok=True)
+    path.unlink(missing_ok=True)
+    path.with_suffix(".pt").unlink(missing_ok=True)
+    return path
+
+
+def _link(source: Path, target: Path) -> None:
+    try:
+        os.link(source, target)
+    except OSError:
+        shutil.copyfile(source, target)

@@ -1,0 +1,1 @@
+"""The built-in classification task: a pretrained backbone with a linear head, or fine-tuned."""

@@ -1,0 +1,150 @@
+"""Fit a linear head as if all sites' cases were pooled, with L-BFGS (Nocedal and Wright, 2006, algorithm 7.4).
+
+A site contributes only its mean gradient, and in the first round the mean and mean square of its features. Averaged by
+numbers of cases, these are the values of the pooled data. The solver's memory is part of the global model, so all sites
+compute the same next point from it, also after a restart or a missed round.
+
+The penalty falls in stages, each of which starts from the solution before. The hub evaluates the end of each stage on
+the validation patients, and so chooses the penalty when it selects the model.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+import numpy as np
+
+from fedward_imaging.classification import head
+from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
+from fedward_imaging.classification.logistic import Classes, Floats, log_losses, residuals
+
+_ANCHOR = "solver.anchor"
+"""The last point that was accepted."""
+_ANCHOR_GRADIENT = "solver.anchor_gradient"
+_STEPS = "solver.steps"
+_CHANGES = "solver.changes"
+"""For each of the last steps, the change of the gradient without the penalty. So it holds for every penalty."""
+
+_MEMORY = 32
+_LONGEST_STEP = 0.5
+"""Euclidean length. Secure aggregation accepts changes of up to 1 in a tensor of zeros."""
+_SHORTEST_STEP = 1e-6
+"""Shorter steps change the gradient by little more than its rounding errors."""
+_OVERSHOOT = 0.9
+"""A step is taken back if the slope at its end exceeds this share of the descent at its start."""
+
+
+def first_tensors(features: int, logits: int) -> Tensors:
+    """Return the first model."""
+    shape = (logits, features + 1)
+    solver = {name: np.zeros(shape, np.float32) for name in (GRADIENT, _ANCHOR, _ANCHOR_GRADIENT)}
+    memory = {name: np.zeros((_MEMORY, *shape), np.float32) for name in (_STEPS, _CHANGES)}
+    return head.first_head(features, logits) | {SQUARES: np.ones(features, np.float32)} | solver | memory
+
+
+def penalty_in(round_number: int, rounds: int, penalties: Sequence[float]) -> float:
+    """Return the penalty of a round, from 1. Each has equally many rounds, and the last also those left over."""
+    stage = (round_number - 1) // max(1, rounds // len(penalties))
+    return penalties[min(stage, len(penalties) - 1)]
+
+
+class ExactFit:
+    """One site's part. It minimises the mean cross-entropy plus penalty / 2 × the squared weights, without the bias.
+
+    Args:
+        features: of the training cases, (cases, features).
+        classes: theirs.
+        counts: logits of each target.
+    """
+
+    def __init__(self, features: Floats, classes: Classes, counts: Sequence[int]) -> None:
+        self._features = features
+        self._classes = classes
+        self._counts = counts
+
+    def take_round(self, tensors: Tensors, round_number: int, penalty: float) -> float:
+        """Turn the received tensors into those to submit, and return the mean loss of the site's cases."""
+        if round_number == 1:
+            self._start(tensors)
+        elif round_number > 2:
+            _advance(tensors, penalty, slot=round_number % _MEMORY, is_first=round_number == 3)
+        coefficients = head.coefficients_of(tensors)
+        gradient = np.zeros(coefficients.shape)
+        loss = 0.0
+        for rows in self._blocks():
+            inputs = head.inputs_of(self._features[rows], tensors).astype(np.float64)
+            logits = inputs @ coefficients.T
+            gradient += residuals(logits, self._classes[rows], self._counts).T @ inputs
+            loss += float(log_losses(logits, self._classes[rows], self._counts).sum())
+        if round_number > 1:  # before that, the features are scaled by this site's statistics
+            tensors[GRADIENT][...] = gradient / len(self._features)
+        return loss / len(self._features)
+
+    def _start(self, tensors: Tensors) -> None:
+        """Submit the features' statistics, and clear what `model.initial` has left of another job's solver."""
+        for name in (_STEPS, _CHANGES):
+            tensors[name][...] = 0
+        for name, power in ((MEAN, 1), (SQUARES, 2)):
+            powers = (head.equal_length(self._features[rows]) ** power for rows in self._blocks())
+            tensors[name][...] = sum(each.sum(axis=0, dtype=np.float64) for each in powers) / len(self._features)
+
+    def _blocks(self) -> Iterator[slice]:
+        """Divide the cases, so that intermediate results do not grow with their number."""
+        return (slice(start, start + 256) for start in range(0, len(self._features), 256))
+
+
+def _advance(tensors: Tensors, penalty: float, slot: int, *, is_first: bool) -> None:
+    """Learn from the pooled gradient at the head's coefficients, and move them to the next point to try."""
+    point = head.coefficients_of(tensors).astype(np.float64)
+    gradient = tensors[GRADIENT].astype(np.float64)
+    anchor = tensors[_ANCHOR].astype(np.float64)
+    anchor_gradient = tensors[_ANCHOR_GRADIENT].astype(np.float64)
+    penalties = np.append(np.full(point.shape[1] - 1, penalty), 0.0)
+
+    step = point - anchor
+    change = gradient - anchor_gradient
+    is_informative = not is_first and _is_possible(step, change)
+    tensors[_STEPS][slot] = step if is_informative else 0
+    tensors[_CHANGES][slot] = change if is_informative else 0
+    descent = -np.vdot(anchor_gradient + penalties * anchor, step)
+    has_overshot = is_informative and np.vdot(gradient + penalties * point, step) > _OVERSHOOT * abs(descent)
+    if not has_overshot:
+        anchor = point
+        anchor_gradient = gradient
+    tensors[_ANCHOR][...] = anchor
+    tensors[_ANCHOR_GRADIENT][...] = anchor_gradient
+
+    newest_first = [(slot - age) % _MEMORY for age in range(_MEMORY)]
+    pairs = [(tensors[_STEPS][each].astype(np.float64), tensors[_CHANGES][each]) for each in newest_first]
+    penalised = [(step, change + penalties * step) for step, change in pairs if _is_possible(step, change)]
+    direction = _newton_direction(anchor_gradient + penalties * anchor, penalised, penalty)
+    shortening = _LONGEST_STEP / max(float(np.linalg.norm(direction)), _LONGEST_STEP)
+    head.set_coefficients(tensors, anchor + shortening * direction)
+
+
+def _largest_curvature(point: Floats) -> float:
+    """Return a bound of the loss's curvature: the mean squared length of standardised inputs is their size."""
+    return float(point.shape[1] / 2)
+
+
+def _is_possible(step: Floats, change: Floats) -> bool:
+    """Return whether a convex loss can change its gradient so. It need not if a site was missing or added noise."""
+    curvature = float(np.vdot(step, change))
+    is_measurable = np.linalg.norm(step) > _SHORTEST_STEP and curvature > 0
+    return bool(is_measurable and np.vdot(change, change) <= _largest_curvature(step) * curvature)
+
+
+def _newton_direction(gradient: Floats, pairs: Sequence[tuple[Floats, Floats]], penalty: float) -> Floats:
+    """Apply the two-loop recursion to pairs of a step and its change of the gradient, the newest first."""
+    direction = -gradient
+    if not pairs:
+        return direction / (_largest_curvature(gradient) + penalty)
+    shares = []
+    for step, change in pairs:
+        shares.append(np.vdot(step, direction) / np.vdot(step, change))
+        direction = direction - shares[-1] * change
+    step, change = pairs[0]
+    direction = direction * np.vdot(step, change) / np.vdot(change, change)
+    for (step, change), share in zip(reversed(pairs), reversed(shares), strict=True):
+        direction = direction + (share - np.vdot(change, direction) / np.vdot(step, change)) * step
+    return direction

@@ -1,0 +1,69 @@
+"""The linear head on a frozen backbone's features, as tensors that a federation exchanges."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.classification.logistic import Floats
+
+Tensors: TypeAlias = dict[str, NDArray[np.float32]]
+
+WEIGHT = "head.weight"
+BIAS = "head.bias"
+MEAN = "features.running_mean"
+SQUARES = "squares.running_mean"
+"""The mean of the features' squares; unlike a variance, it can be averaged over sites."""
+GRADIENT = "solver.gradient"
+"""A site submits its own gradient here, and receives the mean over all sites' cases."""
+SOLVER = "solver."
+"""Prefix of the tensors that only training needs."""
+
+_LEAST_VARIANCE = 1e-3
+"""Of features whose mean square is 1. A constant feature would otherwise be divided by its rounding errors."""
+
+
+def first_head(features: int, logits: int) -> Tensors:
+    """Return a head for which all classes are equally likely."""
+    return {
+        WEIGHT: np.zeros((logits, features), np.float32),
+        BIAS: np.zeros(logits, np.float32),
+        MEAN: np.zeros(features, np.float32),
+    }
+
+
+def equal_length(features: Floats) -> Floats:
+    """Scale each row to a mean square of 1, which bounds the influence of a case on their mean."""
+    lengths = np.sqrt(np.mean(np.square(features), axis=1, keepdims=True))
+    return np.asarray(features / np.maximum(lengths, 1e-12))
+
+
+def inputs_of(features: Floats, tensors: Tensors) -> Floats:
+    """Standardise features (cases, features), and append a column of ones for the bias.
+
+    A private head has no variances, which would cost more of the budget than they gain. It scales each case instead.
+    """
+    centred = equal_length(features) - tensors[MEAN]
+    if SQUARES in tensors:
+        scaled = centred / np.sqrt(np.maximum(tensors[SQUARES] - np.square(tensors[MEAN]), _LEAST_VARIANCE))
+    else:
+        scaled = equal_length(centred)
+    return np.hstack([scaled, np.ones((len(features), 1), scaled.dtype)])
+
+
+def coefficients_of(tensors: Tensors) -> NDArray[np.float32]:
+    """Return weights and bias as (logits, features + 1)."""
+    return np.hstack([tensors[WEIGHT], tensors[BIAS][:, None]])
+
+
+def set_coefficients(tensors: Tensors, coefficients: Floats) -> None:
+    """Undo `coefficients_of`."""
+    tensors[WEIGHT][...] = coefficients[:, :-1]
+    tensors[BIAS][...] = coefficients[:, -1]
+
+
+def logits_of(features: Floats, tensors: Tensors) -> Floats:
+    """Return the logits (cases, logits) of features (cases, features)."""
+    return inputs_of(features, tensors) @ coefficients_of(tensors).T

@@ -1,0 +1,42 @@
+"""Apply a classifier to pictures. Evaluation and `fedward predict` use the same functions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from fedward_imaging.classification.backbone import Backbone
+from fedward_imaging.classification.network import Network
+from fedward_protocol.classifier import architecture_of, has_volumes
+from fedward_protocol.plan import Plan
+
+
+class FrozenFeatures:
+    """Computes the input of a linear head.
+
+    Args:
+        plan: the job.
+        weights: the published file of the backbone.
+        device: where to compute. Single precision everywhere, so that all sites' features agree.
+    """
+
+    def __init__(self, plan: Plan, weights: Path, device: torch.device) -> None:
+        self._has_volumes = has_volumes(plan.training)
+        self._backbone = Backbone(plan.training.patch[:2], architecture_of(plan.model).depth)
+        self._backbone.load_published(weights)
+        self._backbone.eval().to(device)
+
+    def __call__(self, pictures: torch.Tensor) -> NDArray[np.float32]:
+        """Return a case's features (features,). The maximum over slices keeps a finding that only one of them shows."""
+        slices = self._backbone.describe(pictures).cpu().numpy()
+        return np.concatenate([slices.mean(axis=0), slices.max(axis=0)]) if self._has_volumes else slices[0].copy()
+
+
+def network_logits(network: Network, pictures: torch.Tensor) -> NDArray[np.float32]:
+    """Return a fine-tuned network's logits (logits,) for a case's pictures."""
+    network.eval()
+    with torch.no_grad():
+        return network.decide([network.backbone.describe(pictures)])[0].cpu().numpy()

@@ -1,0 +1,100 @@
+"""Turn a scan into the pictures that the backbone takes. Training, evaluation and prediction all use it."""
+
+from __future__ import annotations
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+from torch.nn import functional
+
+from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
+from fedward_protocol.plan import Normalization, Plan
+from fedward_protocol.plan.scaling import default_normalization
+from fedward_protocol.reasons import Reason, RefusedError
+
+_BRIGHTNESS = 0.449
+_CONTRAST = 0.226
+"""Mean and standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
+
+
+def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
+    """Scale, cut and resize an image (channels, X, Y, Z) on RAS axes.
+
+    Returns:
+        float16 (slices, channels, height, width), from 0 to 1. A 2D image is one slice.
+
+    Raises:
+        RefusedError: CASE_UNREADABLE if the scan is a volume and the model is for 2D images, or the other way round.
+    """
+    _check_dimensions(image.shape[1:], plan)
+    width, height, *most_slices = plan.training.patch
+    if most_slices:
+        stack = np.moveaxis(image, 1 + architecture_of(plan.model).slice_axis, 1)
+        stack = stack[:, :, ::-1, ::-1]  # front or head at the top, as a viewer shows them
+        chosen = _chosen_slices(stack, most_slices[0])
+    else:
+        stack = np.moveaxis(image, 3, 1)
+        chosen = [0]
+    channels = []
+    for values, normalization in zip(stack, normalizations(plan), strict=True):
+        black, white = _grey_range(values, normalization)
+        scaled = ((torch.from_numpy(values[chosen]) - black) / (white - black)).clamp(0, 1)
+        upright = scaled.transpose(1, 2)[:, None]
+        channels.append(functional.interpolate(upright, (height, width), mode="bilinear", antialias=True))
+    return torch.cat(channels, dim=1).half()
+
+
+def normalizations(plan: Plan) -> tuple[Normalization, ...]:
+    """Return how each channel is scaled."""
+    return plan.training.normalization or default_normalization(plan.data.modalities)
+
+
+def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:
+    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
+    if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
+        return False
+    lowest, highest = float(values.min()), float(values.max())
+    return lowest < highest and not (lowest >= 0 and 1 < highest <= 255)
+
+
+def in_colour(pictures: torch.Tensor) -> torch.Tensor:
+    """Show channels three at a time as red, green and blue; a last single one is grey.
+
+    (slices, channels, height, width) becomes (slices, groups, 3, height, width).
+    """
+    groups = []
+    for group in pictures.split(COLOURS, dim=1):
+        filling = group.mean(dim=1, keepdim=True).expand(-1, COLOURS - group.shape[1], -1, -1)
+        groups.append(torch.cat([group, filling], dim=1))
+    return torch.stack(groups, dim=1)
+
+
+def _check_dimensions(shape: tuple[int, ...], plan: Plan) -> None:
+    is_volume = shape[2] > 1
+    if is_volume and not has_volumes(plan.training):
+        detail = "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch"
+        raise RefusedError(Reason.CASE_UNREADABLE, detail)
+    if not is_volume and has_volumes(plan.training):
+        detail = "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch"
+        raise RefusedError(Reason.CASE_UNREADABLE, detail)
+
+
+def _chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:
+    """Return evenly spaced slices of (channels, slices, A, B), out of those that show anything."""
+    shows_anything = (stack.max(axis=(2, 3)) > stack.min(axis=(2, 3))).any(axis=0)
+    candidates = np.flatnonzero(shows_anything) if shows_anything.any() else np.arange(stack.shape[1])
+    count = min(most, len(candidates))
+    middles = (np.arange(count) + 0.5) * len(candidates) / count
+    return [int(candidates[int(middle)]) for middle in middles]
+
+
+def _grey_range(values: NDArray[np.float32], normalization: Normalization) -> tuple[float, float]:
+    """Return the values of a channel that are shown as black and as white."""
+    if lacks_eight_bits(values, normalization):
+        return float(values.min()), float(values.max())
+    if normalization.method == "window":
+        return normalization.lower, normalization.upper
+    measured = values[values != 0] if normalization.method == "nonzero" and values.any() else values
+    span = (float(measured.std(dtype=np.float64)) or 1.0) / _CONTRAST
+    black = float(measured.mean(dtype=np.float64)) - _BRIGHTNESS * span
+    return black, black + span

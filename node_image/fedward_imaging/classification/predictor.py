@@ -1,0 +1,115 @@
+"""Classify scans without labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from fedward_imaging.classification import head
+from fedward_imaging.classification.backbone import is_published
+from fedward_imaging.classification.inference import FrozenFeatures, network_logits
+from fedward_imaging.classification.logistic import Floats, log_probabilities
+from fedward_imaging.classification.network import Network
+from fedward_imaging.classification.pictures import lacks_eight_bits, normalizations, pictures_of
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.layouts import wanted_channels
+from fedward_imaging.datasets.notices import FINDINGS
+from fedward_imaging.datasets.scans import read_images
+from fedward_imaging.training.allocation import reuse_freed_memory
+from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol import classifier
+from fedward_protocol.datasets.channels import is_ct
+from fedward_protocol.plan import Plan
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import read_tensors
+
+
+@dataclass(frozen=True, slots=True)
+class Prediction:
+    """For each target the predicted class, and the probability of each of its classes."""
+
+    classes: list[str]
+    probabilities: list[list[float]]
+    warnings: list[str]
+
+
+class Predictor:
+    """A trained classifier, on a GPU if there is one.
+
+    Args:
+        plan: the job that trained it.
+        weights: a safetensors file. A linear head takes its backbone from there, or else from the pretrained weights.
+        thresholds: by the key of a positive class; without one, the most probable class is predicted.
+
+    Raises:
+        RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.
+    """
+
+    def __init__(self, plan: Plan, weights: Path, thresholds: Mapping[str, float]) -> None:
+        for field, text in classifier.conflicts(plan.model, plan.data, plan.training):
+            raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
+        self.device, _ = prepare_device()
+        reuse_freed_memory()
+        self._plan = plan
+        self._counts = classifier.logit_counts(plan.data)
+        self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
+        tensors = read_tensors(weights)
+        if classifier.architecture_of(plan.model).is_frozen:
+            expected = head.first_head(classifier.case_features(plan.data, plan.training), sum(self._counts))
+            if plan.training.differential_privacy is None:
+                expected[head.SQUARES] = expected[head.MEAN]
+            own = _fitting(tensors, {name: each.shape for name, each in expected.items()})
+            features = FrozenFeatures(
+                plan, weights if is_published(tensors) else find_weights(DINOV2_SMALL), self.device
+            )
+            self._logits = lambda pictures: head.logits_of(features(pictures)[None], own)[0]
+        else:
+            network = Network(plan)
+            own = _fitting(tensors, {name: tuple(each.shape) for name, each in network.state_dict().items()})
+            network.load_state_dict({name: torch.from_numpy(values) for name, values in own.items()})
+            network.to(self.device)
+            self._logits = lambda pictures: network_logits(network, pictures)
+
+    def predict(self, case: Case) -> Prediction:
+        """Classify one scan.
+
+        Raises:
+            RefusedError: it cannot be read, lacks a channel, or has other dimensions or intensities than the model.
+        """
+        scan = read_images(case, wanted_channels(self._plan.data))
+        warnings = [*_unlike_training(scan.image, self._plan), *(FINDINGS[code][0] for code in sorted(scan.findings))]
+        logits: Floats = self._logits(pictures_of(scan.image, self._plan))
+        if not np.isfinite(logits).all():
+            raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
+        probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]
+        predicted = []
+        for target, classes in enumerate(classifier.classes_of(self._plan.data)):
+            own = probabilities[target]
+            position = own[1] >= self._thresholds[target] if target in self._thresholds else own.argmax()
+            predicted.append(classes[int(position)])
+        return Prediction(predicted, [each.tolist() for each in probabilities], warnings)
+
+
+def _fitting(tensors: head.Tensors, shapes: Mapping[str, tuple[int, ...]]) -> head.Tensors:
+    for name, shape in shapes.items():
+        if name not in tensors or tensors[name].shape != shape:
+            detail = f"the weights do not fit the plan's network at {name}; use model and plan of the same job"
+            raise RefusedError(Reason.NETWORK_INVALID, detail)
+    return {name: tensors[name] for name in shapes}
+
+
+def _unlike_training(image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
+    for name, values, scaling in zip(wanted_channels(plan.data), image, normalizations(plan), strict=True):
+        if values.min() == values.max():
+            yield f"channel {name} has the same value everywhere; export it again"
+        elif lacks_eight_bits(values, scaling):
+            yield f"the model was trained on pictures of 8 bits, so channel {name} was scaled to that range"
+        elif is_ct(name) and scaling.method == "window" and values.min() >= 0:
+            yield f"channel {name} does not look like Hounsfield units; convert it with its intercept, without a window"

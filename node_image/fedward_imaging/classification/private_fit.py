@@ -1,0 +1,90 @@
+"""Fit a linear head with differential privacy for each patient, by gradient descent on all patients at once.
+
+Each round releases one sum over patients: in the first few that of their features, whose mean centres the inputs, and
+then that of their clipped gradients (Abadi et al., 2016). Nothing else in the model depends on training patients.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+import numpy as np
+
+from fedward_imaging.classification import head
+from fedward_imaging.classification.head import MEAN, Tensors
+from fedward_imaging.classification.logistic import Classes, Floats, residuals
+from fedward_protocol.plan import Plan
+
+_MOST_MEAN_ROUNDS = 4
+_BIAS_INPUT = 0.2
+"""Relative to the length of the other inputs. With an input of 1, the bias would hardly move."""
+
+
+class Noise(Protocol):
+    """Makes a sum over patients private."""
+
+    def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
+        """Return the mean with noise, given a sum to which no patient adds more than the length `bound`."""
+
+
+class PrivateFit:
+    """One site's part. Every patient counts the same, with the mean over their cases.
+
+    Args:
+        features: of the training cases, (cases, features).
+        classes: theirs.
+        patients: theirs.
+        counts: logits of each target.
+        noise: is added to each sum.
+    """
+
+    def __init__(
+        self, features: Floats, classes: Classes, patients: Sequence[str], counts: Sequence[int], noise: Noise
+    ) -> None:
+        self._features = features
+        self._classes = classes
+        self._counts = counts
+        self._noise = noise
+        self._cases_of: dict[str, list[int]] = {}
+        for case, patient in enumerate(patients):
+            self._cases_of.setdefault(patient, []).append(case)
+
+    @property
+    def patients(self) -> int:
+        return len(self._cases_of)
+
+    def take_round(self, tensors: Tensors, round_number: int, plan: Plan) -> None:
+        """Turn the received tensors into those to submit."""
+        settings = plan.training.differential_privacy
+        assert settings is not None
+        length = math.sqrt(self._features.shape[1])
+        if round_number <= min(_MOST_MEAN_ROUNDS, max(1, plan.rounds.count // 10)):
+            mean = self._release(lambda cases: head.equal_length(self._features[cases]).mean(axis=0), length, tensors)
+            tensors[MEAN] += (mean - tensors[MEAN]) / round_number
+            return
+        coefficients = head.coefficients_of(tensors).astype(np.float64)
+        scales = np.append(np.ones(self._features.shape[1]), _BIAS_INPUT * length)
+
+        def gradient(cases: list[int]) -> Floats:
+            inputs = head.inputs_of(self._features[cases], tensors)
+            errors = residuals(inputs @ coefficients.T, self._classes[cases], self._counts)
+            return np.asarray(errors.T @ (inputs * scales) / len(cases))
+
+        rate = plan.training.optimizer.rate(round_number, plan.rounds.count)
+        step = rate * scales * self._release(gradient, settings.max_grad_norm, tensors)
+        head.set_coefficients(tensors, coefficients - step)
+
+    def _release(self, of_patient: Callable[[list[int]], Floats], bound: float, tensors: Tensors) -> Floats:
+        """Return the noisy mean of the patients' values, each clipped to the length `bound`."""
+
+        def clipped(cases: list[int]) -> Floats:
+            values = of_patient(cases).astype(np.float64)
+            length = float(np.linalg.norm(values))
+            # A model that overflows for one patient must not show that through an update that is not finite.
+            return values * (bound / max(bound, length)) if math.isfinite(length) else np.zeros_like(values)
+
+        total = np.asarray(sum(map(clipped, self._cases_of.values())))
+        largest_weight = max(float(np.abs(each).max()) for each in tensors.values())
+        return self._noise.noisy_mean(total, bound, self.patients, largest_weight)

@@ -1,0 +1,143 @@
+"""The built-in training program that classifies pictures and volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+import torch
+
+import fedward
+from fedward_imaging.classification import exact_fit, head
+from fedward_imaging.classification.cases import Features, Pictures, classes_in, load_features, load_pictures
+from fedward_imaging.classification.feature_store import FeatureStore
+from fedward_imaging.classification.fine_tuning import fine_tune
+from fedward_imaging.classification.inference import FrozenFeatures, network_logits
+from fedward_imaging.classification.network import Network
+from fedward_imaging.classification.private_fit import PrivateFit
+from fedward_imaging.classification.scores import score_cases
+from fedward_imaging.datasets.dataset import Split, patients_of
+from fedward_imaging.datasets.examples import Example
+from fedward_imaging.training.allocation import reuse_freed_memory
+from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.pretrained import find_weights
+from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_protocol import classifier
+from fedward_protocol.plan import Plan, seed_of
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+def main() -> None:
+    """Take part in a job."""
+    job = fedward.job()
+    plan = Plan.model_validate(job.plan)
+    for field, text in classifier.conflicts(plan.model, plan.data, plan.training):
+        raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
+    patients_of([], plan.data.patient_pattern)  # refuses what is no regular expression
+    reuse_freed_memory()
+    if classifier.architecture_of(plan.model).is_frozen:
+        _train_head(job, plan)
+    else:
+        _train_network(job, plan)
+
+
+def _train_head(job: fedward.Job, plan: Plan) -> None:
+    """Exchange only a linear head. Each site has the backbone, which its digest identifies."""
+    counts = classifier.logit_counts(plan.data)
+    is_private = plan.training.differential_privacy is not None
+    first = head.first_head if is_private else exact_fit.first_tensors
+    tensors = first(classifier.case_features(plan.data, plan.training), sum(counts))
+    if not job.folders:
+        fedward.connect(tensors)
+    device, threads = prepare_device()
+    store = FeatureStore(job.state / "features.db", plan.digest())
+    cases = load_features(job, plan, threads, FrozenFeatures(plan, find_weights(DINOV2_SMALL), device), store)
+    trainer = _HeadTrainer(plan, cases.training) if cases.training and plan.rounds.count else None
+
+    def score(examples: Sequence[Example[Features]]) -> fedward.Scores:
+        return score_cases([head.logits_of(each.kept[None], tensors)[0] for each in examples], examples, plan)
+
+    samples = len({each.patient for each in cases.training}) if is_private else len(cases.training)
+    for task in _connect(tensors, cases, samples):
+        task.load(tensors)
+        if task.tests:
+            task.submit_test(score(cases.test))
+            continue
+        metrics = score(cases.validation) if task.evaluates else None
+        reported = trainer.take_round(tensors, task) if trainer and task.trains else {}
+        task.submit(tensors, samples, metrics, **reported)
+    store.delete()
+
+
+class _HeadTrainer:
+    """Takes a site's part in the exact or in the private fit."""
+
+    def __init__(self, plan: Plan, examples: Sequence[Example[Features]]) -> None:
+        self._plan = plan
+        self._cases = len(examples)
+        features = np.stack([example.kept for example in examples])
+        counts = classifier.logit_counts(plan.data)
+        self._fit: exact_fit.ExactFit | PrivateFit
+        if plan.training.differential_privacy:
+            self._noise = PrivateSums(plan)
+            patients = [example.patient for example in examples]
+            self._fit = PrivateFit(features, classes_in(examples), patients, counts, self._noise)
+        else:
+            self._fit = exact_fit.ExactFit(features, classes_in(examples), counts)
+
+    def take_round(self, tensors: head.Tensors, task: fedward.Task) -> dict[str, Any]:
+        """Change the tensors, and return further arguments of `task.submit`. A private round reports no loss."""
+        if isinstance(self._fit, PrivateFit):
+            self._fit.take_round(tensors, task.round, self._plan)
+            task.progress(1.0, cases=self._fit.patients)
+            return {"steps": 1, **self._noise.privacy_loss(task.round)}
+        penalty = exact_fit.penalty_in(task.round, self._plan.rounds.count, self._plan.training.penalties or ())
+        loss = self._fit.take_round(tensors, task.round, penalty)
+        task.progress(1.0, loss=loss, cases=self._cases)
+        return {"steps": 1, "loss": loss}
+
+
+def _train_network(job: fedward.Job, plan: Plan) -> None:
+    """Exchange the whole network, of which only the changed tensors travel after the first model."""
+    device, threads = prepare_device()
+    torch.manual_seed(seed_of(plan.seed, "initial model"))
+    network = Network(plan)
+    if not job.folders:
+        if plan.model.network and plan.model.network.pretrained and plan.model.initial is None:
+            network.backbone.load_published(find_weights(DINOV2_SMALL))
+        fedward.connect(network)
+    network.to(device)
+    cases = load_pictures(job, plan, threads)
+
+    def score(examples: Sequence[Example[Pictures]], task: fedward.Task) -> fedward.Scores:
+        logits = []
+        for example in examples:
+            if task.stopped:
+                break
+            logits.append(network_logits(network, example.kept()))
+            task.progress(len(logits) / len(examples), stage="evaluate")
+        return score_cases(logits, examples[: len(logits)], plan)
+
+    for task in _connect(network, cases, len(cases.training)):
+        task.load(network)
+        if task.tests:
+            task.submit_test(score(cases.test, task))
+            continue
+        metrics = score(cases.validation, task) if task.evaluates else None
+        steps, loss = fine_tune(network, cases.training, plan, task) if task.trains else (0, np.nan)
+        if not task.stopped:
+            task.submit(network, len(cases.training), metrics, steps=steps, loss=loss)
+
+
+def _connect(model: fedward.Model, cases: Split[Any], samples: int) -> fedward.Federation:
+    federation = fedward.connect(
+        model, training_cases=samples, validation_cases=len(cases.validation), skipped_cases=cases.skipped
+    )
+    federation.test_cases = len(cases.test)
+    return federation
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,50 @@
+"""Differential privacy for a program that releases one sum over all of a site's patients in each round."""
+
+from __future__ import annotations
+
+import math
+import secrets
+
+import numpy as np
+
+from fedward_imaging.classification.logistic import Floats
+from fedward_node.noise import Random
+from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.gaussian import gaussian_epsilon
+from fedward_protocol.privacy.shared_noise import job_mu, site_noise
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+class PrivateSums:
+    """Adds Gaussian noise, of which each round gets an equal share of the job's budget.
+
+    No patient is sampled, so the accounting is exact. The random numbers are secret, because the hub knows the plan's
+    seed. They are new after a crash: a sum that is computed again never left.
+    """
+
+    def __init__(self, plan: Plan) -> None:
+        assert plan.training.differential_privacy is not None
+        self._plan = plan
+        self._delta = plan.training.differential_privacy.delta
+        self._random = Random(secrets.token_bytes(32))
+        self.noise_multiplier = math.sqrt(plan.rounds.count) / job_mu(plan)
+
+    def noisy_mean(self, total: Floats, bound: float, patients: int, largest_weight: float) -> Floats:
+        """Return the mean over patients with noise, given their sum, to which none adds more than the length `bound`.
+
+        Raises:
+            RefusedError: TRAINING_FAILED if this site's part of shared noise would not reach the hub's sum.
+        """
+        try:
+            deviation = site_noise(self._plan, self.noise_multiplier, bound, patients, largest_weight)
+        except ValueError as error:
+            raise RefusedError(Reason.TRAINING_FAILED, str(error)) from error
+        noise = self._random.normal(total.size).reshape(total.shape)
+        return np.asarray((total + deviation * noise) / patients)
+
+    def privacy_loss(self, rounds: int) -> dict[str, float]:
+        """Return the ε and δ of so many rounds, as arguments of `task.submit`."""
+        return {
+            "epsilon": gaussian_epsilon(math.sqrt(rounds) / self.noise_multiplier, self._delta),
+            "delta": self._delta,
+        }

@@ -1,0 +1,55 @@
+"""Settings of a job that do not fit its task."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+
+from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.hub.evaluation_rules import Conflict
+from fedward_protocol import classifier
+from fedward_protocol.plan import Model
+from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.tasks import TaskName
+
+_Found = Iterator[tuple[str, str]]
+
+
+def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
+    """Check an explicit job against its task."""
+    task = spec.built_in_task
+    for field, text in _RULES[task.name](spec) if task else _of_own_code(spec):
+        yield ("spec", *field.split(".")), text
+
+
+def _of_own_code(spec: FederatedJobSpec) -> _Found:
+    if spec.model.task is not None:
+        yield "model.task", "names a built-in task; remove it, or remove the bundle or script"
+
+
+def _of_segmentation(spec: FederatedJobSpec) -> _Found:
+    network = spec.model.network
+    if spec.data.targets:
+        yield "data.targets", "applies to classification only; remove it, or remove model.task"
+    if spec.training.penalties:
+        yield "training.penalties", "applies to classification only; remove it, or name data.targets"
+    if network and network.name == DINOV2:
+        yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
+    elif network and network.pretrained == DINOV2_SMALL.name:
+        yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+
+
+def _of_classification(spec: FederatedJobSpec) -> _Found:
+    model = Model(network=spec.model.network, local=spec.model.local, trainable=spec.model.trainable)
+    yield from classifier.conflicts(model, spec.data, spec.training)
+    is_plain_mean = spec.aggregation.algorithm not in ("FedAvgM", "FedAdam", "FedYogi")
+    if spec.training.penalties and not is_plain_mean:
+        yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
+    if spec.evaluation.metric not in ("", *classifier.METRICS):
+        yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
+
+
+_RULES: Mapping[TaskName, Callable[[FederatedJobSpec], _Found]] = {
+    "segmentation": _of_segmentation,
+    "classification": _of_classification,
+}

@@ -1,0 +1,230 @@
+"""The rules of the classification task: its pictures, its network, and how that is trained."""
+
+from __future__ import annotations
+
+import math
+from typing import Any
+
+from pydantic import ValidationError
+
+from fedward_autoconfig.channels import choose_modalities
+from fedward_autoconfig.draft import ConfigurationError, Draft
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.targets import choose_classes
+from fedward_protocol.classifier import COLOURS, Architecture, case_features
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.plan import Data, DifferentialPrivacy, Training
+from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.privacy.gaussian import gaussian_mu
+
+_SIDE = 224
+_MOST_SLICES = {"quick": 24, "full": 48}
+_GREY = "image"
+_RGB = ["red", "green", "blue"]
+"""The channels of pictures without a dataset.json. Each kind can be read as the other."""
+_SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
+_EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
+_MASKED_BELOW = 0.75
+_SECONDS_PER_PICTURE = 0.5
+"""Of a slow CPU core, for the deadline."""
+_LEAST_WEIGHT_CAP = 1024
+
+_PENALTIES = 7
+_STRONGEST_PENALTY = 3000
+"""Times the training cases. The weakest is a thousandth of it; scikit-learn's C then runs from 0.0003 to 0.3."""
+_ROUNDS_PER_PENALTY = 20
+
+_FEWEST_PRIVATE_ROUNDS = 40
+_MOST_PRIVATE_ROUNDS = 200
+_LARGEST_RATE = 16
+"""For inputs of length 1. Larger steps would oscillate along the direction in which the features vary most."""
+_PRIVATE_CLIP = 0.4
+"""Relative to the length of a case's input, so that only the gradients of cases that are still wrong are clipped."""
+_PRIVATE_DISTANCE = 0.8
+"""The sum of all steps, relative to the signal-to-noise ratio of one release of the whole budget."""
+
+_TRAINED_BLOCKS = 4
+_EPOCHS = 20
+_FEWEST_STEPS = 10
+"""Of the largest site in a round, because the optimiser starts each round without history."""
+_MEGABYTES_PER_PICTURE = 12
+"""For each block that trains, in single precision."""
+_AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+
+
+def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> None:
+    """Complete a job that classifies.
+
+    Raises:
+        ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
+    """
+    choose_classes(draft, pool)
+    channels = _choose_channels(draft, pool)
+    architecture = _choose_network(draft, pool)
+    pictures = _choose_size(draft, pool, architecture) * math.ceil(channels / COLOURS)
+    samples = _training_samples(draft, pool)
+    if draft.is_private:
+        _choose_private_head(draft, samples)
+    elif architecture.is_frozen:
+        _choose_exact_head(draft, samples)
+    else:
+        _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
+    if draft.get("aggregation.secure"):
+        reason = "every site counts with all its cases, also if they become more"
+        draft.choose("training.weightCap", max(_LEAST_WEIGHT_CAP, 4 * max(samples)), reason)
+    hours = min(math.ceil(5 * pool.cases * pictures * _SECONDS_PER_PICTURE / 3600), 9999)
+    draft.choose("rounds.deadline", f"{hours}h", "ample for a pass over all cases even if the sites share a slow CPU")
+
+
+def _choose_channels(draft: Draft, pool: Pool) -> int:
+    """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
+    kinds = [[channel_name(each.name) for each in site.channels] for site in pool.sites.values()]
+    if all(kind in ([_GREY], _RGB) for kind in kinds):
+        is_colour = all(kind == _RGB for kind in kinds)
+        reason = "all sites have colour pictures" if is_colour else "grey pictures; colour would only show the site"
+        wanted = [
+            channel_name(name) for name in draft.choose("data.modalities", _RGB if is_colour else [_GREY], reason)
+        ]
+    else:
+        wanted = choose_modalities(draft, pool)
+    methods = [_normalization(name, pool) for name in wanted]
+    reason = "; ".join(dict.fromkeys(reason for _, reason in methods))
+    draft.choose("training.normalization", [method for method, _ in methods], reason)
+    return len(wanted)
+
+
+def _normalization(name: str, pool: Pool) -> tuple[dict[str, Any], str]:
+    found = [each for site in pool.sites.values() for each in site.channels if channel_name(each.name) == name]
+    if found and all(each.hounsfield for each in found):
+        return _SOFT_TISSUE, "CT is shown in a window for soft tissue"
+    if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
+        return _EIGHT_BITS, "pictures of 8 bits are shown as they are"
+    if pool.dimensions == 3 and pool.nonzero_fraction < _MASKED_BELOW:
+        return {"method": "nonzero"}, "without a unit, each scan is scaled by itself, without its empty background"
+    return {"method": "zscore"}, "without a unit, each scan is scaled by itself"
+
+
+def _choose_network(draft: Draft, pool: Pool) -> Architecture:
+    draft.choose("model.network.name", DINOV2, "its features suit many kinds of images without further training")
+    draft.choose("model.network.pretrained", DINOV2_SMALL.name, DINOV2_SMALL.credit())
+    if draft.is_private:
+        blocks, reason = 0, "noise on millions of parameters would erase the pretraining, so only a linear head trains"
+    elif draft.is_quick or draft.get("training.penalties"):
+        blocks, reason = 0, "the backbone stays frozen, so each case passes it once and only a linear head travels"
+    else:
+        blocks, reason = _TRAINED_BLOCKS, "the last blocks adapt to the images; the others stay as they are"
+    draft.choose("model.network.args.trained_blocks", blocks, reason)
+    if pool.dimensions == 3:
+        coarsest = max(range(3), key=lambda axis: (pool.spacing[axis], axis))
+        axis = coarsest if pool.spacing[coarsest] > 1.5 * pool.spacing[2] else 2
+        draft.choose("model.network.args.slice_axis", axis, "the plane in which the scans are finest, or else axial")
+    try:
+        return Architecture.model_validate(draft.get("model.network.args"))
+    except ValidationError as error:
+        first = error.errors()[0]
+        raise ConfigurationError(f"model.network.args.{first['loc'][0]}: {first['msg']}") from error
+
+
+def _choose_size(draft: Draft, pool: Pool, architecture: Architecture) -> float:
+    """Choose `training.patch`, and return a case's number of slices, in pictures of the usual size."""
+    size = [_SIDE, _SIDE]
+    reason = "each picture is resized to the size that the backbone was trained on"
+    if pool.dimensions == 3:
+        size.append(_MOST_SLICES[draft.effort])
+        reason = f"up to {size[2]} evenly spaced slices, each in the size that the backbone was trained on"
+    patch = draft.choose("training.patch", size, reason)
+    if len(patch) != pool.dimensions:
+        kind = "2D images, which need two" if pool.dimensions == 2 else "volumes, which need three"
+        raise ConfigurationError(f"the sites have {kind} numbers in training.patch; change it")
+    slices = min(patch[2], pool.shape(pool.spacing)[architecture.slice_axis]) if pool.dimensions == 3 else 1
+    return slices * patch[0] * patch[1] / _SIDE**2
+
+
+def _training_samples(draft: Draft, pool: Pool) -> list[int]:
+    """Estimate each site's training cases, or with differential privacy its training patients."""
+    held_out = draft.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
+    held_out += draft.get("data.testFraction") or 0
+    sizes = [site.patients if draft.is_private else site.cases for site in pool.sites.values()]
+    return [max(1, round(size * (1 - held_out))) for size in sizes]
+
+
+def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
+    given_rounds = draft.get("rounds.count")
+    count = min(_PENALTIES, max(1, given_rounds // _ROUNDS_PER_PENALTY)) if given_rounds else _PENALTIES
+    strongest = round(2 * math.log10(_STRONGEST_PENALTY / sum(samples))) - (_PENALTIES - count) // 2
+    penalties = [float(f"{10 ** ((strongest - step) / 2):.1g}") for step in range(count)]
+    reason = f"from strong to weak for about {sum(samples):,} training cases; the validation patients decide"
+    penalties = draft.choose("training.penalties", penalties, reason)
+    reason = f"{_ROUNDS_PER_PENALTY} for each penalty reach the fit on pooled data; each sends one gradient"
+    rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
+    draft.choose("evaluation.every", max(1, rounds // len(penalties)), "once for each penalty, when its fit is done")
+    draft.choose("evaluation.metric", "log_loss", "it chooses the penalty more reliably than the AUC of few patients")
+    draft.choose("rounds.patience", 2, "weaker penalties are not tried once two in a row were no better")
+
+
+def _choose_private_head(draft: Draft, samples: list[int]) -> None:
+    """Choose from public numbers only: the budget, the numbers of patients, and the size of the head."""
+    private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
+    noisy_sites: float = len(samples)
+    if private.shared_noise:
+        draft.choose("aggregation.secure", True, "shared noise protects only the sum of the updates")
+        noisy_sites /= max(1, len(samples) - private.shared_noise.colluding_sites)
+    patients = sum(samples)
+
+    rounds = _FEWEST_PRIVATE_ROUNDS
+    if private.target_epsilon:
+        mu = gaussian_mu(private.target_epsilon, private.delta)
+    else:
+        mu = math.sqrt(draft.get("rounds.count") or rounds) / (private.noise_multiplier or 1)
+    distance = _PRIVATE_DISTANCE * patients * mu / math.sqrt(noisy_sites)
+    if private.target_epsilon:  # with a fixed noise, more rounds would raise ε
+        rounds = min(max(rounds, 20 * round(distance / _PRIVATE_CLIP / _LARGEST_RATE / 20)), _MOST_PRIVATE_ROUNDS)
+    rounds = draft.choose("rounds.count", rounds, "each is one noisy step on all patients; more would add little")
+
+    length = math.sqrt(
+        case_features(Data.model_validate(draft.get("data")), Training(patch=draft.get("training.patch")))
+    )
+    reason = "only the gradients of patients whom the model still gets wrong are clipped"
+    bound = draft.choose("training.differentialPrivacy.maxGradNorm", round(_PRIVATE_CLIP * length, 1), reason)
+    rate = min(distance / max(1, rounds) / bound / length, _LARGEST_RATE / length**2)
+    reason = f"the head moves as far as the noise on about {patients:,} patients allows"
+    draft.choose("training.optimizer.name", "SGD", "a step must be linear in the noisy sum")
+    draft.choose("training.optimizer.lr", float(f"{rate:.2g}"), reason)
+    draft.choose("evaluation.every", max(1, rounds), "the noise decides the length of training, not the validation")
+
+
+def _choose_fine_tuning(
+    draft: Draft, architecture: Architecture, samples: list[int], pictures: float, memory_gib: float
+) -> None:
+    blocks = range(architecture.depth - architecture.trained_blocks, architecture.depth)
+    trainable = [f"backbone.vit.blocks.{number}.*" for number in blocks] + ["backbone.vit.norm.*", "head.*"]
+    trainable += ["attention.*"] if len(draft.get("training.patch")) == 3 else []
+    draft.choose("model.trainable", trainable, "only these tensors travel after the first model")
+
+    fitting = int((memory_gib - 0.5) * 1024 / (pictures * _MEGABYTES_PER_PICTURE * (architecture.trained_blocks + 1)))
+    if fitting < 1 and draft.get("training.batchSize") is None:
+        raise ConfigurationError("no case fits the memory; raise model.auto.memory, or lower training.patch")
+    wanted = 16 if len(draft.get("training.patch")) == 2 else 4
+    size = draft.choose(
+        "training.batchSize", min(wanted, fitting), f"up to {wanted} cases, as far as they fit the memory"
+    )
+    steps = math.ceil(max(samples) / size)
+    epochs = draft.get("training.localEpochs") or 1
+    if draft.get("training.localSteps") is None:
+        reason = "each site works in proportion to its cases, and the models are averaged often"
+        epochs = draft.choose("training.localEpochs", min(math.ceil(_FEWEST_STEPS / steps), 4), reason)
+    reason = f"about {_EPOCHS} passes over the cases, which a pretrained network needs at most"
+    draft.choose("rounds.count", max(10, _EPOCHS // epochs), reason)
+
+    name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
+    draft.choose("training.optimizer.lr", 1e-3 if name == "SGD" else 5e-5, "small steps preserve the pretraining")
+    draft.choose("training.optimizer.weightDecay", 0.05 if name == "AdamW" else 3e-5, f"usual for {name}")
+    draft.choose("training.optimizer.schedule", "cosine", "small last steps let the sites' models converge")
+    draft.choose("training.warmupSteps", 3, "the optimiser starts each round without history")
+    if draft.get("training.amp") is not False:
+        draft.choose("training.cpuAmp", True, "faster on a CPU that has bfloat16 instructions")
+    reason = "fine-tuning overfits without varied pictures; none is mirrored, because a class can be a side"
+    draft.choose("training.augmentation", _AUGMENTATION, reason)
+    for field, value in _AUGMENTATION.items():  # completes an augmentation of which the user set a part
+        draft.choose(f"training.augmentation.{field}", value, reason)

@@ -1,0 +1,72 @@
+"""Choose the classes of each target, and which of two is the positive one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+
+from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, show_names
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
+
+_NEGATIVE = re.compile(
+    r"(no|non|not|none|without|false|n|neg|negative|absent|normal|healthy|control|benign|low|wild ?type|wt)( .*)?"
+    r"|non\w+|.* (negative|absent|free)|.*-"
+)
+_POSITIVE = re.compile(r"(yes|true|y|pos|positive|present|abnormal|malignant|cancer|tumou?r|high)( .*)?|.*\+")
+"""Names, as `class_name` spells them, that show which of two classes is the finding."""
+
+
+def choose_classes(draft: Draft, pool: Pool) -> None:
+    """Complete `data.targets` with the classes of all sites, where the job lists none."""
+    targets = draft.get("data.targets")
+    if not targets:
+        raise ConfigurationError("classification needs the column to predict; name it with --target or data.targets")
+    reasons = []
+    for target in targets:
+        if target.get("classes") is None:
+            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], pool))
+            positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
+            reasons.append(f"{target['name']}: the classes of all sites{positive}")
+    if reasons:
+        draft.choices.append(Choice("data.targets", targets, "; ".join(reasons)))
+
+
+def _classes_at_sites(name: str, pool: Pool) -> list[str]:
+    """Return each class in the spelling of the largest site that has it."""
+    found: dict[str, str] = {}
+    for site, statistics in pool.sites.items():
+        target = statistics.target(name)
+        if target is None:
+            shared = show_names(each.name for each in statistics.targets)
+            raise ConfigurationError(
+                f'the statistics of {site} have no target {name} (they have: {shared}); list it under "targets" in '
+                "dataset.json there, or give its classes in data.targets"
+            )
+        for each in target.classes:
+            found.setdefault(class_name(each.name), each.name)
+    if len(found) < 2:
+        raise ConfigurationError(
+            f"{name} needs two classes with several patients each, and the sites have: {show_names(found.values())}; "
+            "choose another column, or give its classes in data.targets"
+        )
+    if len(found) > MOST_CLASSES:
+        raise ConfigurationError(f"{name} has {len(found)} classes, and a target takes {MOST_CLASSES}; merge some")
+    return list(found.values())
+
+
+def _ordered(classes: Iterable[str]) -> list[str]:
+    """Sort classes by name, and numbers by value. Of two, one that is named like a finding comes second."""
+    ordered = sorted(classes, key=_natural_order)
+    return sorted(ordered, key=_positivity) if len(ordered) == 2 else ordered
+
+
+def _natural_order(name: str) -> tuple[float, str]:
+    key = class_name(name)
+    number = float(key) if re.fullmatch(r"-?\d+(\.\d+)?", key) else float("inf")
+    return number, re.sub(r"\d+", lambda digits: digits[0].zfill(8), key)
+
+
+def _positivity(name: str) -> int:
+    key = class_name(name)
+    return bool(_POSITIVE.fullmatch(key)) - 2 * bool(_NEGATIVE.fullmatch(key))

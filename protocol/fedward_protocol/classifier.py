@@ -1,0 +1,196 @@
+"""What follows from a plan for the built-in classifier. Hub, trainer and CLI all use it, so it needs no torch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.plan import Data, Model, Network, Target, Training, metric_name
+from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.pretrained import DINOV2_SMALL
+
+PATCH_SIDE = 14
+"""Pixels of the squares that the backbone divides a picture into."""
+WIDTH = 384
+"""Values of one of the backbone's tokens."""
+DEPTH = 12
+"""Blocks of the published backbone."""
+COLOURS = 3
+"""Channels that the backbone takes at a time."""
+METRICS = ("auc", "accuracy", "log_loss")
+_MOST_SCORED_CLASSES = 256
+_LONGEST_KEY = 56
+
+
+class Architecture(BaseModel):
+    """`model.network.args` of the classifier.
+
+    Attributes:
+        depth: blocks of the backbone that are used, from the first.
+        trained_blocks: the last so many of them are fine-tuned; with 0 only a linear head is trained.
+        slice_axis: the axis along which a volume is cut into slices.
+    """
+
+    model_config = ConfigDict(frozen=True, extra="forbid", strict=True)
+
+    depth: int = Field(DEPTH, ge=1, le=DEPTH)
+    trained_blocks: int = Field(0, ge=0, le=DEPTH)
+    slice_axis: int = Field(2, ge=0, le=2)
+
+    @property
+    def is_frozen(self) -> bool:
+        return self.trained_blocks == 0
+
+
+@dataclass(frozen=True, slots=True)
+class ScoredClass:
+    """A class that is scored against the others of its target.
+
+    Attributes:
+        key: its name in histograms and scores, which allow few characters.
+        target: the target's position in the job.
+        position: the class's position in the target.
+    """
+
+    key: str
+    target: int
+    position: int
+
+
+def architecture_of(model: Model) -> Architecture:
+    """Return the arguments of a checked plan's network."""
+    return Architecture.model_validate((model.network or Network()).args)
+
+
+def classes_of(data: Data) -> list[tuple[str, ...]]:
+    """Return the classes of each target."""
+    return [target.classes or () for target in data.targets or ()]
+
+
+def logit_counts(data: Data) -> list[int]:
+    """Return the number of logits of each target: one for two classes, else one for each class."""
+    return [1 if len(classes) == 2 else len(classes) for classes in classes_of(data)]
+
+
+def slice_features(data: Data) -> int:
+    """Return the number of features of one picture or slice."""
+    return 2 * WIDTH * -(-len(data.modalities) // COLOURS)
+
+
+def case_features(data: Data, training: Training) -> int:
+    """Return the number of inputs of the linear head; a volume has the mean and the maximum over its slices."""
+    return slice_features(data) * (2 if has_volumes(training) else 1)
+
+
+def has_volumes(training: Training) -> bool:
+    """Return whether the model classifies volumes, and not 2D images."""
+    return len(training.patch) == 3
+
+
+def scored_classes(targets: Sequence[Target]) -> list[ScoredClass]:
+    """Return the classes that get an AUC: the second of two, or else all."""
+    found: list[ScoredClass] = []
+    for number, target in enumerate(targets):
+        classes = target.classes or ()
+        for position in [1] if len(classes) == 2 else range(len(classes)):
+            name = classes[position] if len(targets) == 1 else f"{target.name}.{classes[position]}"
+            key = metric_name(f"c{name}")[1 : _LONGEST_KEY + 1]
+            while any(each.key == key for each in found):
+                key = f"{key[:_LONGEST_KEY]}-{len(found)}" if len(key) <= _LONGEST_KEY else f"{key}_"
+            found.append(ScoredClass(key, number, position))
+    return found
+
+
+def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[int, float]:
+    """Return the thresholds of the targets with two classes, by position, given those of the scored classes by key."""
+    classes = classes_of(data)
+    scored = [each for each in scored_classes(data.targets or ()) if len(classes[each.target]) == 2]
+    return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
+
+
+def show_target(target: Target) -> str:
+    """Return a target for people: "diagnosis: benign or malignant (positive)"."""
+    *others, last = target.classes or ("",)
+    return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if len(others) == 1 else ''}"
+
+
+def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:
+    """Yield each field of a classification job that cannot be followed, and what to do about it."""
+    yield from _target_conflicts(data)
+    network = model.network or Network()
+    if network.name != DINOV2:
+        yield "model.network.name", f"classification uses the network {DINOV2}; set that name, or use model.auto"
+        return
+    try:
+        architecture = architecture_of(model)
+    except ValidationError as error:
+        first = error.errors()[0]
+        yield (
+            f"model.network.args.{first['loc'][0]}",
+            f"{first['msg']}; known are {', '.join(Architecture.model_fields)}",
+        )
+        return
+    if architecture.trained_blocks > architecture.depth:
+        yield "model.network.args.trained_blocks", f"the backbone has {architecture.depth} blocks; lower it"
+    needs_weights = architecture.is_frozen or network.pretrained is not None
+    if needs_weights and network.pretrained != DINOV2_SMALL.name:
+        yield "model.network.pretrained", f"set it to {DINOV2_SMALL.name}, the weights of this network"
+    if any(side % PATCH_SIDE for side in training.patch[:2]):
+        size = f"width and height must be multiples of {PATCH_SIDE}"
+        yield "training.patch", f"{size}, such as [224, 224] for 2D images, or [224, 224, 32] for up to 32 slices"
+    if training.normalization and len(training.normalization) != len(data.modalities):
+        yield "training.normalization", f"needs one entry for each of the {len(data.modalities)} data.modalities"
+    of_segmentation = {
+        "data.regions": data.regions,
+        "data.labelValues": data.label_values,
+        "training.spacing": training.spacing,
+        "training.activation": training.activation,
+        "training.largestComponent": training.largest_component,
+        "training.foregroundFraction": training.foreground_fraction,
+    }
+    for field, value in of_segmentation.items():
+        if value is not None:
+            yield field, "applies to segmentation only; remove it, or remove data.targets"
+    yield from _head_conflicts(model, training) if architecture.is_frozen else _fine_tuning_conflicts(training)
+
+
+def _target_conflicts(data: Data) -> Iterator[tuple[str, str]]:
+    targets = data.targets or ()
+    if not targets:
+        yield "data.targets", "name the column to predict, as in --target diagnosis"
+    if len({class_name(target.name) for target in targets}) < len(targets):
+        yield "data.targets", "names a column twice; remove one"
+    for target in targets:
+        if target.classes is None:
+            yield "data.targets", f"list the classes of {target.name}, or let model.auto find them"
+        elif len(set(map(class_name, target.classes))) < len(target.classes):
+            yield "data.targets", f"two classes of {target.name} differ only in their spelling; remove one"
+    if sum(logit_counts(data)) > _MOST_SCORED_CLASSES:
+        yield "data.targets", f"a job takes {_MOST_SCORED_CLASSES} classes at most; divide the targets among several"
+
+
+def _head_conflicts(model: Model, training: Training) -> Iterator[tuple[str, str]]:
+    of_fine_tuning = {
+        "model.local": model.local,
+        "model.trainable": model.trainable,
+        "training.localSteps": training.local_steps,
+        "training.proximal": training.proximal,
+        "training.augmentation": training.augmentation,
+    }
+    for field, value in of_fine_tuning.items():
+        if value:
+            yield field, "a linear head takes one step on all cases in a round; remove it, or fine-tune (--effort full)"
+    if training.differential_privacy and training.penalties:
+        yield "training.penalties", "a private head is regularised by its number of rounds; remove it"
+    if not (training.differential_privacy or training.penalties):
+        yield "training.penalties", "a linear head needs at least one, such as [0.1]; or use model.auto"
+
+
+def _fine_tuning_conflicts(training: Training) -> Iterator[tuple[str, str]]:
+    if training.differential_privacy:
+        yield "training.differentialPrivacy", "trains only a linear head; set model.network.args.trained_blocks to 0"
+    if training.penalties:
+        yield "training.penalties", "applies to a linear head only; for fine-tuning set training.optimizer.weightDecay"

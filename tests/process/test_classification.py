@@ -1,0 +1,123 @@
+"""`fedward run --target`, from a spreadsheet's table to predictions with each copy of the model."""
+
+import csv
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from hack.dicom_files import write_series
+from PIL import Image
+from sklearn.metrics import roc_auc_score
+from tests import releases
+from tests.unit.cli.trained_models import predict
+from tests.unit.imaging.classification.factories import published_backbone, write_pictures
+
+from fedward_cli.results import read_result, read_rounds
+from fedward_imaging.training.pretrained import VARIABLE
+
+pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+
+def fedward(*arguments):
+    done = subprocess.run([*releases.FEDWARD, *map(str, arguments)], capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def rows_of(table):
+    with table.open(encoding="utf-8-sig", newline="") as file:
+        return {row["case"]: row for row in csv.DictReader(file)}
+
+
+@pytest.fixture(scope="module")
+def study(tmp_path_factory):
+    """Two targets at two sites, of which one lacks a class, and an external site whose pictures are predicted."""
+    published_backbone()
+    folder = tmp_path_factory.mktemp("classification")
+    write_pictures(folder / "north", 0, 60)
+    write_pictures(folder / "south", 100, 40, shapes=["flat", "round"])
+    truth = write_pictures(folder / "west", 200, 24)
+    out = folder / "run"
+    printed = fedward(
+        *("run", f"--site=north={folder / 'north'}", f"--site=south={folder / 'south'}", "--out", out),
+        *(f"--external-site=west={folder / 'west'}", "--target=diagnosis", "--target=shape", "--effort=quick"),
+        *("--test-fraction=0.2", "--train-alone", "--rounds=20", "--set=training.penalties=[1, 0.1]"),
+        *("--set=training.patch=[56, 42]", "--set=model.network.args.depth=2"),
+    )
+    assert predict(out, folder / "west", "--out", folder / "results") == 0
+    rows = rows_of(folder / "results/predictions.csv")
+    return SimpleNamespace(folder=folder, out=out, printed=printed, truth=truth, rows=rows, result=read_result(out))
+
+
+def external(study, metric, label):
+    (score,) = (
+        each
+        for each in study.result.scores
+        if (each.split, each.site, each.metric, each.label) == ("external", "", metric, label)
+    )
+    return score
+
+
+def test_predictions_name_each_file_and_are_mostly_right(study):
+    assert study.rows.keys() == study.truth.keys()
+    for position, target in enumerate(("diagnosis", "shape")):
+        right = [row[f"predicted_{target}"] == study.truth[name][position] for name, row in study.rows.items()]
+        assert np.mean(right) > 0.75
+
+
+def test_the_reported_scores_are_those_of_the_predictions(study):
+    is_malignant = np.array([study.truth[name][0] == "malignant" for name in study.rows])
+    scores = np.array([float(row["probability_diagnosis_malignant"]) for row in study.rows.values()])
+    is_called = np.array([row["predicted_diagnosis"] == "malignant" for row in study.rows.values()])
+
+    assert np.array_equal(is_called, scores >= study.result.classification.targets[0].threshold)
+    assert external(study, "auc", "diagnosis.malignant").value == pytest.approx(roc_auc_score(is_malignant, scores))
+    assert external(study, "sensitivity", "diagnosis.malignant").value == is_called[is_malignant].mean()
+    assert external(study, "specificity", "diagnosis.malignant").value == (~is_called[~is_malignant]).mean()
+    evaluated = rows_of(study.out / "run/trainers/west/cases.csv")
+    assert [float(evaluated[name]["probability_diagnosis.malignant"]) for name in study.rows] == pytest.approx(
+        scores, abs=1e-4
+    )
+
+
+def test_report_and_card_say_which_class_is_positive_and_compare_with_training_alone(study):
+    report = (study.out / "report.html").read_text()
+
+    for text in (study.printed, report, (study.out / "model-card.md").read_text()):
+        assert "malignant is positive, benign negative" in text
+    assert "Calibration curve of the external cases" in report
+    assert {each.site for each in study.result.scores if each.statistic == "gain"} >= {"north", "south"}
+
+
+def test_the_backbone_never_travels_and_no_features_stay_behind(study):
+    assert 0 < max(record.nbytes_up + record.nbytes_down for record in read_rounds(study.out)) < 1e6
+    assert not list(study.out.rglob("features.db"))
+
+
+def test_a_hospitals_copy_predicts_the_same(study, tmp_path):
+    printed = fedward(
+        "models", "get", "classification", "--from", study.out / "run/gateways/south", "--out", tmp_path / "kept"
+    )
+
+    assert predict(tmp_path / "kept", study.folder / "west", "--out", tmp_path / "results") == 0
+    assert rows_of(tmp_path / "results/predictions.csv") == study.rows
+    assert "on this site's validation cases: auc" in printed
+
+
+def test_the_bundle_is_whole_and_takes_dicom_and_names_what_fails(study, tmp_path, monkeypatch, capsys):
+    shutil.copytree(study.out / "bundle", tmp_path / "bundle")
+    monkeypatch.setenv(VARIABLE, str(tmp_path / "nowhere"))
+    picture = np.array(Image.open(study.folder / "west/images/00201.png"))
+    write_series(tmp_path / "export", picture.T, modality="US")
+    next((tmp_path / "export").iterdir()).rename(tmp_path / "export/first.dcm")
+    (tmp_path / "broken.png").write_bytes(b"no picture")
+
+    code = predict(tmp_path / "bundle", tmp_path / "export", tmp_path / "broken.png", "--out", tmp_path / "results")
+
+    rows = rows_of(tmp_path / "results/predictions.csv")
+    assert (code, rows["broken"]["predicted_shape"], rows["broken"]["note"][:7]) == (1, "", "failed:")
+    column = "probability_diagnosis_malignant"
+    assert float(rows["first"][column]) == pytest.approx(float(study.rows["00201"][column]), abs=1e-4)
+    assert f"{study.result.classification.targets[0].threshold:.3g}" in capsys.readouterr().out

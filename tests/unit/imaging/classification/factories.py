@@ -1,0 +1,67 @@
+"""Plans, features and small data sets for classification."""
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.node.trainer.brats_folders import a_plan
+
+from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.reasons import RefusedError
+
+DIAGNOSIS = {"name": "diagnosis", "classes": ["benign", "malignant"]}
+SHAPE = {"name": "shape", "classes": ["flat", "round", "tall"]}
+
+
+def published_backbone():
+    try:
+        return find_weights(DINOV2_SMALL)
+    except RefusedError as refused:
+        pytest.skip(f"needs pretrained weights: {refused.detail}")
+
+
+def classifier_plan(targets=(DIAGNOSIS,), channels=("image",), rounds=20, args=None, **training):
+    """Return a plan with one block of the backbone. One that fine-tunes starts from random weights."""
+    args = {"depth": 1} | (args or {})
+    network = {"name": "DINOv2", "args": args}
+    if not args.get("trained_blocks"):
+        network["pretrained"] = DINOV2_SMALL.name
+        if "differentialPrivacy" not in training:
+            training.setdefault("penalties", [0.1])
+    return a_plan(
+        model={"task": "classification", "network": network},
+        data={"dataset": "scans", "modalities": channels, "targets": targets},
+        training={"patch": [28, 28]} | training,
+        rounds={"count": rounds, "quorum": 1, "deadlineS": 60, "graceS": 0},
+    )
+
+
+def averaged_round(tensors, sites, weights, take_round):
+    """Return the model after one round of FedAvg."""
+    submitted = [{name: values.copy() for name, values in tensors.items()} for _ in sites]
+    for site, own in zip(sites, submitted, strict=True):
+        take_round(site, own)
+    return {name: np.average([own[name] for own in submitted], 0, weights).astype(np.float32) for name in tensors}
+
+
+def draw(seed, diagnosis, shape):
+    """Return a picture (height, width) of a lesion. A malignant one lies in the upper half, and is speckled."""
+    random = np.random.default_rng(seed)
+    rows, columns = np.indices((48, 64))
+    height, width = {"flat": (4, 22), "round": (10, 10), "tall": (13, 3)}[shape]
+    row = (14 if diagnosis == "malignant" else 34) + random.integers(-1, 2)
+    is_inside = np.hypot((rows - row) / height, (columns - random.integers(28, 36)) / width) < 1
+    lesion = random.normal(190, 45 if diagnosis == "malignant" else 8, rows.shape)
+    return np.where(is_inside, lesion, random.normal(50, 8, rows.shape)).clip(0, 255).astype(np.uint8)
+
+
+def write_pictures(root, first, count, shapes=SHAPE["classes"]):
+    """Write pictures with a table as a German spreadsheet saves it, and return each one's classes by its name."""
+    (root / "images").mkdir(parents=True)
+    truth = {}
+    for number in range(first, first + count):
+        truth[f"{number:05}"] = classes = (DIAGNOSIS["classes"][number % 2], shapes[number // 2 % len(shapes)])
+        Image.fromarray(draw(number, *classes)).save(root / f"images/{number:05}.png")
+    lines = [f"images/{name}.png;P{name};{diagnosis};{shape}" for name, (diagnosis, shape) in truth.items()]
+    (root / "labels.csv").write_text("\r\n".join(["Image;Patient;Diagnosis;Shape", *lines]), encoding="utf-8-sig")
+    return truth

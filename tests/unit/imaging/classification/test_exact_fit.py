@@ -1,0 +1,85 @@
+"""The federated linear head is scikit-learn's logistic regression on the pooled data."""
+
+import numpy as np
+import pytest
+from sklearn.linear_model import LogisticRegression
+from sklearn.preprocessing import StandardScaler, normalize
+from tests.unit.imaging.classification.factories import averaged_round
+
+from fedward_imaging.classification.exact_fit import ExactFit, first_tensors, penalty_in
+from fedward_imaging.classification.head import logits_of
+from fedward_imaging.classification.logistic import UNKNOWN, log_probabilities
+
+FEATURES = 48
+SIZES = (150, 40, 7)
+PENALTIES = (1.0, 0.1, 0.03)
+ROUNDS = 20 * len(PENALTIES)
+
+
+def unlike_sites(classes):
+    """Return features and classes of sites with their own offsets. The second lacks a class, the third has only one."""
+    random = np.random.default_rng(0)
+    centres = random.normal(0, 0.4, (classes, FEATURES))
+    mixing = random.normal(0, 1, (FEATURES, FEATURES)) / np.arange(1, FEATURES + 1)[:, None]
+    sites = []
+    for size, (lowest, highest) in zip(SIZES, [(0, classes), (0, classes - 1), (classes - 1, classes)], strict=True):
+        own = random.integers(lowest, highest, size)
+        features = centres[own] + random.normal(0, 2, (size, FEATURES)) @ mixing + random.normal(1, 1, FEATURES)
+        sites.append((features.astype(np.float32), own[:, None]))
+    return sites
+
+
+def federate(sites, counts, absent=()):
+    """Return the model after the last round of each penalty. The first site misses the rounds in `absent`."""
+    fits = [ExactFit(features, classes, counts) for features, classes in sites]
+    tensors = first_tensors(FEATURES, sum(counts))
+    models = {}
+    for number in range(1, ROUNDS + 1):
+        penalty = penalty_in(number, ROUNDS, PENALTIES)
+        weights = [0 if number in absent else SIZES[0], *SIZES[1:]]
+        tensors = averaged_round(tensors, fits, weights, lambda fit, own: fit.take_round(own, number, penalty))  # noqa: B023
+        models[penalty] = tensors
+    return models
+
+
+def pooled_probabilities(features, classes, penalty):
+    inputs = StandardScaler().fit_transform(normalize(features.astype(np.float64)))
+    is_known = classes != UNKNOWN
+    model = LogisticRegression(C=1 / (penalty * len(classes)), tol=1e-9, max_iter=1000)
+    return model.fit(inputs[is_known], classes[is_known]).predict_proba(inputs)
+
+
+def pooled(sites):
+    return map(np.concatenate, zip(*sites, strict=True))
+
+
+@pytest.mark.parametrize(("classes", "counts"), [(2, [1]), (4, [4])])
+def test_each_penalty_ends_at_the_pooled_fit_however_the_sites_differ(classes, counts):
+    sites = unlike_sites(classes)
+    features, truth = pooled(sites)
+
+    for penalty, model in federate(sites, counts).items():
+        (found,) = log_probabilities(logits_of(features, model), counts)
+        assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], penalty)).max() < 0.01
+
+
+def test_each_of_several_targets_learns_from_the_cases_that_have_it():
+    sites = []
+    for features, classes in unlike_sites(3):
+        second = np.where(np.arange(len(classes)) % 3 == 0, UNKNOWN, features[:, 0] > np.median(features[:, 0]))
+        sites.append((features, np.column_stack([classes, second])))
+    features, truth = pooled(sites)
+
+    found = log_probabilities(logits_of(features, federate(sites, [3, 1])[0.1]), [3, 1])
+
+    for logarithms, classes in zip(found, truth.T, strict=True):
+        assert np.abs(np.exp(logarithms) - pooled_probabilities(features, classes, 0.1)).max() < 0.01
+
+
+def test_the_fit_recovers_from_rounds_without_the_largest_site():
+    sites = unlike_sites(2)
+    features, truth = pooled(sites)
+
+    (found,) = log_probabilities(logits_of(features, federate(sites, [1], absent={5, 6, 23, 42})[0.03]), [1])
+
+    assert np.abs(np.exp(found) - pooled_probabilities(features, truth[:, 0], 0.03)).max() < 0.02

@@ -1,0 +1,145 @@
+"""Pictures, the backbone, its stored features, and fine-tuning."""
+
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan, published_backbone
+
+from fedward_imaging.classification.logistic import UNKNOWN, log_losses
+from fedward_imaging.datasets.examples import Example
+from fedward_protocol.reasons import RefusedError
+
+pytestmark = pytest.mark.torch
+
+EIGHT_BITS = [{"method": "window", "lower": 0, "upper": 255}]
+
+
+def test_the_backbone_computes_what_the_published_model_does():
+    import torch
+
+    from fedward_imaging.classification.backbone import Backbone
+
+    backbone = Backbone((56, 42), 12).eval()
+    backbone.load_published(published_backbone())
+    picture = (np.sin(np.arange(3 * 42 * 56) / 7) / 2 + 0.5).astype(np.float32).reshape(1, 3, 42, 56)
+
+    features = backbone.describe(torch.from_numpy(picture))[0]
+
+    from_transformers = [0.0]
+    assert features[::128].tolist() == pytest.approx(from_transformers, abs=2e-3)
+
+
+@pytest.mark.parametrize("factor", [1, 16, 1 / 255], ids=["8 bits", "12 bits", "0 to 1"])
+def test_a_picture_arrives_upright_and_visible_whatever_its_depth(factor):
+    from fedward_imaging.classification.pictures import pictures_of
+
+    shown = np.linspace(0, 255, 14 * 28, dtype=np.float32).reshape(14, 28)
+
+    pictures = pictures_of(
+        (shown.T * factor)[None, :, :, None], classifier_plan(patch=[28, 14], normalization=EIGHT_BITS)
+    )
+
+    assert np.allclose(pictures[0, 0], shown / 255, atol=1e-3)
+
+
+def test_a_volume_gives_evenly_spaced_slices_of_its_part_that_shows_anything():
+    from fedward_imaging.classification.pictures import pictures_of
+
+    volume = np.zeros((1, 30, 14, 14), np.float32)
+    volume[0, 10:22, :, 13] = np.arange(10, 22)[:, None]
+    plan = classifier_plan(patch=[14, 14, 4], args={"slice_axis": 0}, normalization=EIGHT_BITS)
+
+    pictures = pictures_of(volume, plan)
+
+    assert (pictures[:, 0, 0, 0] * 255).round().tolist() == [11, 14, 17, 20], "the head is at the top"
+    with pytest.raises(RefusedError, match="a scan is a volume, but the model is for 2D images"):
+        pictures_of(volume, classifier_plan())
+
+
+def test_features_survive_a_restart_but_not_their_patient_or_a_damaged_file(tmp_path):
+    import torch
+
+    from fedward_imaging.classification.feature_store import FeatureStore
+
+    computed = []
+
+    def start(*values):
+        def compute(pictures):
+            computed.append(int(pictures[0]))
+            return pictures.numpy() * 2
+
+        store = FeatureStore(tmp_path / "features.db", b"plan")
+        found = [store.features(torch.full((3,), float(value)), compute)[0] for value in values]
+        store.drop_unused()
+        assert found == [2 * value for value in values]
+
+    start(1, 2)
+    start(2, 3)
+    start(1, 2)
+    assert computed == [1, 2, 3, 1]
+    (tmp_path / "features.db").write_bytes(b"damaged" * 100)
+    start(2)
+    assert computed[4:] == [2]
+
+
+def test_both_kinds_of_training_have_the_same_loss():
+    import torch
+
+    from fedward_imaging.classification.fine_tuning import cross_entropy
+
+    logits = np.array([[2.0, 0, 0, 0], [0, 1, 1, 1]])
+    classes = np.array([[0, UNKNOWN], [1, 2]])
+    expected = [np.log(1 + np.e**2), np.log(2) + np.log(3)]
+
+    assert log_losses(logits, classes, [1, 3]) == pytest.approx(expected)
+    assert cross_entropy(torch.tensor(logits), torch.tensor(classes), [1, 3]).item() == pytest.approx(np.mean(expected))
+
+
+def volumes_with_a_finding(count):
+    """Return cases of two to four slices with four channels. One slice of a malignant case is bright."""
+    import torch
+
+    random = np.random.default_rng(0)
+    examples = []
+    for number in range(count):
+        pictures = torch.from_numpy(random.uniform(0, 0.4, (2 + number % 3, 4, 14, 14))).half()
+        pictures[random.integers(len(pictures))] += 0.5 * (number % 2)
+        examples.append(Example(None, str(number), (number % 2, None), pictures.clone))
+    return examples
+
+
+def fine_tuning_plan():
+    augmentation = {"probability": 0.5, "rotation": 10, "scaling": 0.1, "gamma": 0.1, "noise": 0.1}
+    settings = {"patch": [14, 14, 4], "batchSize": 4, "augmentation": augmentation, "mirror": [0, 2]}
+    return classifier_plan((DIAGNOSIS, SHAPE), list("abcd"), args={"depth": 2, "trained_blocks": 1}, **settings)
+
+
+def a_task(steps):
+    task = SimpleNamespace(learning_rate=1e-4, steps=steps, seed=1, stopped=False)
+    task.progress = lambda *_, **__: None
+    task.proximal_term = lambda _: 0.0
+    return task
+
+
+def test_fine_tuning_finds_the_one_slice_that_matters_and_changes_only_the_last_blocks():
+    import torch
+
+    from fedward_imaging.classification.fine_tuning import fine_tune
+    from fedward_imaging.classification.inference import network_logits
+    from fedward_imaging.classification.network import Network
+
+    plan = fine_tuning_plan()
+    torch.manual_seed(0)
+    network = Network(plan)
+    before = {name: values.clone() for name, values in network.state_dict().items()}
+    examples = volumes_with_a_finding(24)
+
+    fine_tune(network, examples[:16], plan, a_task(12))
+
+    logits = [network_logits(network, example.kept())[0] for example in examples[16:]]
+    assert max(logits[::2]) < min(logits[1::2])
+    changed = [name for name, values in network.state_dict().items() if not torch.equal(values, before[name])]
+    trained = ("backbone.vit.blocks.1.", "backbone.vit.norm.", "attention.", "head.")
+    assert {prefix for prefix in trained for name in changed if name.startswith(prefix)} == set(trained)
+    assert all(name.startswith(trained) for name in changed)

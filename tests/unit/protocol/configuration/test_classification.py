@@ -1,0 +1,171 @@
+"""The rules of the classification task, and the jobs that the hub refuses."""
+
+import subprocess
+import sys
+
+import pytest
+from tests import releases
+from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
+
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.planning import UnresolvableError, configured, resolve
+from fedward_protocol.classifier import architecture_of, scored_classes
+from fedward_protocol.plan import Target
+
+PICTURE = channel("image", lower=0, upper=240)
+
+
+def hospital(*classes, shape=(300, 200), channels=(PICTURE,), **changes):
+    counts = [{"name": name, "cases": 10} for name in classes or ("benign", "malignant")]
+    return site(shape, labels=(), channels=channels, targets=[{"name": "Diagnosis", "classes": counts}], **changes)
+
+
+def plan_for(*sites, has_gpu=False, data=None, **given):
+    spec = job_spec(sites, data={"targets": [{"name": "diagnosis"}]} | (data or {}), **given)
+    metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
+    document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
+    job, _ = configured(FederatedJob.model_validate(document), named(sites), has_gpu=has_gpu)
+    return resolve(job, {name: {} for name in named(sites)}, None, "example.org")
+
+
+@pytest.mark.parametrize(
+    "expected",
+    [
+        ("benign", "malignant"),
+        ("normal", "abnormal"),
+        ("NORMAL", "COVID"),
+        ("no finding", "effusion"),
+        ("low grade", "high grade"),
+        ("non-melanoma", "melanoma"),
+        ("HER2-", "HER2+"),
+        ("other", "cancer"),
+        ("0", "1"),
+        ("-1", "1"),
+        ("grade 2", "grade 10"),
+        ("cyst", "normal", "tumour"),
+    ],
+)
+def test_of_two_classes_the_finding_is_the_second(expected):
+    assert plan_for(hospital(*reversed(expected))).data.targets[0].classes == expected
+
+
+def test_classes_are_those_of_all_sites_in_the_spelling_of_the_largest():
+    plan = plan_for(hospital("high_grade", "cyst"), hospital("High grade", "Low grade", cases=90))
+
+    assert plan.data.targets[0].classes == ("cyst", "High grade", "Low grade")
+    assert (plan.model.task, plan.model.program_module) == (
+        "classification",
+        "fedward_node.trainer.programs.classification",
+    )
+
+
+def test_listed_classes_stay_and_need_no_statistics():
+    target = {"name": "birads", "classes": ["5", "2"]}
+
+    assert plan_for(hospital(), data={"targets": [target]}).data.targets == (Target(**target),)
+
+
+def test_classes_that_differ_only_in_other_scripts_are_scored_apart():
+    scored = scored_classes([Target(name="x", classes=("良性", "悪性", "正常", "__-1"))])
+
+    assert len({each.key for each in scored}) == 4
+
+
+def test_more_cases_get_weaker_penalties_each_of_which_is_evaluated_at_its_end():
+    small, large = (plan_for(hospital(cases=cases)) for cases in (100, 10_000))
+
+    assert small.training.penalties[0] == 100 * large.training.penalties[0]
+    assert small.rounds.count == small.evaluation.every * len(small.training.penalties)
+    assert (small.evaluation.metric, small.evaluation.direction) == ("log_loss", "minimize")
+
+
+def test_a_gpu_fine_tunes_unless_the_job_is_private():
+    private = {"differentialPrivacy": {"targetEpsilon": 8}}
+
+    tuned = plan_for(hospital(), has_gpu=True)
+
+    assert not architecture_of(tuned.model).is_frozen
+    assert tuned.model.may_change("backbone.vit.blocks.11.norm1.weight")
+    assert not tuned.model.may_change("backbone.vit.blocks.1.norm1.weight")
+    assert architecture_of(plan_for(hospital(), has_gpu=True, training=private).model).is_frozen
+
+
+def test_shared_noise_needs_one_setting_and_lets_the_head_move_farther():
+    sites = [hospital() for _ in range(4)]
+
+    own = plan_for(*sites, training={"differentialPrivacy": {"targetEpsilon": 3}})
+    shared = plan_for(*sites, training={"differentialPrivacy": {"targetEpsilon": 3, "sharedNoise": {}}})
+
+    assert shared.aggregation.is_secure
+    assert shared.training.optimizer.lr / own.training.optimizer.lr == pytest.approx(3**0.5, rel=0.05)
+
+
+def test_sagittal_ct_is_cut_along_its_coarse_axis_and_shown_in_a_fixed_window():
+    plan = plan_for(hospital(shape=(30, 256, 256), spacing=(4, 0.6, 0.6), channels=["ct"]))
+
+    assert (architecture_of(plan.model).slice_axis, plan.training.patch) == (0, (224, 224, 24))
+    assert (plan.training.normalization[0].lower, plan.training.normalization[0].upper) == (-160, 240)
+
+
+def test_colour_is_used_only_if_every_site_has_it():
+    colour = hospital(channels=["red", "green", "blue"])
+
+    assert plan_for(colour, colour).data.modalities == ("red", "green", "blue")
+    assert plan_for(colour, hospital()).data.modalities == ("image",)
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        ({"data": {"targets": [{"name": "grade"}]}}, "have no target grade .they have: Diagnosis"),
+        ({"data": {"targets": [{"name": "a", "classes": ["Yes", "yes"]}]}}, "differ only in their spelling"),
+        ({"data": {"targets": None}, "model": {"task": "classification"}}, "name it with --target"),
+        ({"data": {"regions": {"liver": ["liver"]}}}, "data.regions: applies to segmentation only"),
+        ({"model": {"network": {"name": "ResNetUNet"}}}, "classification uses the network DINOv2"),
+        ({"model": {"network": {"args": {"layers": 2}}}}, "model.network.args.layers"),
+        ({"model": {"local": ["head.*"]}}, "model.local: a linear head takes one step"),
+        ({"training": {"patch": [200, 200]}}, "multiples of 14"),
+        ({"training": {"patch": [224, 224, 8]}}, "the sites have 2D images"),
+        ({"aggregation": {"algorithm": "FedAdam"}}, "has its own solver"),
+        ({"evaluation": {"metric": "dice"}}, "a classifier reports auc"),
+        (
+            {
+                "model": {"network": {"args": {"trained_blocks": 1}}},
+                "training": {"differentialPrivacy": {"targetEpsilon": 8}},
+            },
+            "trains only a linear head",
+        ),
+    ],
+)
+def test_a_job_that_cannot_be_followed_is_refused_with_the_field(given, message):
+    with pytest.raises(UnresolvableError, match=message):
+        plan_for(hospital(), **given)
+
+
+def test_a_network_for_segmentation_refuses_the_classifiers_weights():
+    model = {"network": {"name": "ResNetUNet", "pretrained": "facebook/dinov2-small"}}
+
+    with pytest.raises(UnresolvableError, match="facebook/dinov2-small fits only DINOv2, and not ResNetUNet"):
+        plan_for(site((128, 128)), data={"targets": None}, model=model)
+
+
+def test_a_site_of_0_2_asks_for_an_upgrade():
+    script = """
+import sys, pydantic
+from fedward_protocol.plan import Plan, explain_unreadable
+try:
+    Plan.parse(sys.stdin.buffer.read())
+except pydantic.ValidationError as error:
+    print(explain_unreadable(error))
+"""
+    environment = releases.environment(releases.VERSIONS["0.2.0"])
+
+    done = subprocess.run(
+        [sys.executable, "-c", script],
+        input=plan_for(hospital()).canonical(),
+        env=environment,
+        capture_output=True,
+        check=True,
+    )
+
+    assert b"needs a newer release of Fedward; upgrade this installation" in done.stdout
