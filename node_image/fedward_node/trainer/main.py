@@ -19,7 +19,8 @@ from pydantic import ValidationError
 
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
-from fedward_node.trainer.program import FreshPodError, ProgramProcess, create_first_model
+from fedward_node.trainer.launch import create_first_model
+from fedward_node.trainer.program import FreshPodError, ProgramProcess
 from fedward_protocol import job_token, logs
 from fedward_protocol.datasets import enrolment
 from fedward_protocol.plan import Data, Plan, explain_unreadable
