@@ -12,8 +12,11 @@ import numpy as np
 
 from fedward.job_file import Job
 from fedward.models import Arrays, Model, arrays_of, check_shapes, load_into, tied_names, unwrapped
+from fedward_protocol.encodings.updates import Difference, write_update
+from fedward_protocol.files import FileDigest, refusing_when_full
+from fedward_protocol.plan import Encoding
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import read_tensors, write_tensors
+from fedward_protocol.tensors import TensorFile, Values, read_tensors, write_tensors
 
 UNCHANGED = "unchanged-"
 """With a round's number, the name of an empty file in the state folder; `fedward run` reports these rounds."""
@@ -24,6 +27,16 @@ class DivergedError(RefusedError):
     """The trained weights are not finite. Another attempt may succeed, unlike after other refusals."""
 
 
+class _Flattened:
+    """Tensors in memory; a `BlockSource`."""
+
+    def __init__(self, tensors: Arrays) -> None:
+        self._values = {name: np.ravel(values) for name, values in tensors.items()}
+
+    def read(self, name: str, start: int, stop: int) -> Values:
+        return self._values[name][start:stop]
+
+
 class Exchange:
     """The weight files of one task."""
 
@@ -31,6 +44,7 @@ class Exchange:
         self._job = current
         self._model = Path(fields["model"])
         self._output = Path(fields["output"])
+        self._update_format: Mapping[str, Any] | None = fields.get("update_format")
         self._contributed_round: int = fields.get("contributed_round", 0)
         self._best_round: int = fields.get("best_round", 0)
         self._anchor: dict[str, Any] = {}
@@ -40,7 +54,7 @@ class Exchange:
 
     def load(self, model: Model) -> None:
         """Copy the received weights and the site's own tensors into the model."""
-        weights = read_tensors(self._model)
+        weights = TensorFile(self._model).tensors()
         if any(map(self._stays_local, weights)):
             weights |= self._read_local()
         load_into(model, weights)
@@ -56,10 +70,14 @@ class Exchange:
         distances = [(each - self._anchor[name]).square().sum() for name, each in parameters.items()]
         return torch.stack(distances).sum()
 
-    def write(self, model: Model) -> None:
-        """Write the trained weights. Tensors named by `model.local` stay here; the file has their received values."""
+    def write(self, model: Model) -> FileDigest:
+        """Write the trained weights, or the update if the task names a format for it.
+
+        Tensors named by `model.local` stay here; in the file they are unchanged.
+        """
         trained = arrays_of(model)
-        received = read_tensors(self._model)
+        before = TensorFile(self._model)
+        received = before.tensors()
         check_shapes(trained, received)
         for name, loaded in tied_names(model).items():
             # Noise makes the copies differ. In an update, that difference would use up the norm that filters allow.
@@ -77,7 +95,19 @@ class Exchange:
             own = self._local_file(self.round)
             write_tensors(own, {name: trained[name] for name in local})
             self._delete_old_local()
-        write_tensors(self._output, {name: (received if name in local else trained)[name] for name in received})
+        shared = {name: (received if name in local else trained)[name] for name in received}
+        if self._update_format is None:
+            return write_tensors(self._output, shared)
+        return self._write_update(shared, before, **self._update_format)
+
+    def _write_update(self, after: Arrays, before: TensorFile, *, encoding: Encoding, packs: bool) -> FileDigest:
+        """Write the difference without syncing it; the agent decides whether it must survive a power cut."""
+        try:
+            with refusing_when_full(), self._output.open("wb") as file:
+                return write_update(file, Difference(_Flattened(after), before), before.layout, encoding, packs=packs)
+        except BaseException:
+            self._output.unlink(missing_ok=True)
+            raise
 
     def _report_unchanged(self) -> None:
         if self.steps and self.round == 1:

@@ -98,7 +98,7 @@ def load_into(model: Model, weights: Mapping[str, NDArray[np.float32]]) -> None:
         else:
             import torch
 
-            tensor.detach().copy_(torch.from_numpy(weights[name]))
+            tensor.detach().copy_(torch.tensor(weights[name], device="cpu"))  # from_numpy warns of read-only arrays
 
 
 def check_shapes(own: Mapping[str, Any], expected: Mapping[str, Any]) -> None:

@@ -181,13 +181,15 @@ class Task:
         means = self._means(metrics)
         if isinstance(metrics, Scores) and self._scores_file:
             Path(self._scores_file).write_text(metrics.single.to_json())
+        output = None
         if self.trains:
             if samples < 1:
                 raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
-            self._exchange.write(model)
+            written = self._exchange.write(model)
+            output = {"digest": written.digest.hex(), "nbytes": written.nbytes}
         self._enter(self._stage)
         result = {"samples": int(samples), "metrics": means, "steps": int(steps), "loss": float(loss)}
-        result |= {"epsilon": float(epsilon), "delta": float(delta)}
+        result |= {"epsilon": float(epsilon), "delta": float(delta), "output": output}
         self._federation._send(submitted={**result, "number": self._number, "seconds": self._seconds})
         self._is_answered = True
 

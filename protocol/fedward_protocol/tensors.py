@@ -227,6 +227,10 @@ class TensorFile:
         stored = self._contents[offset : offset + spec.nbytes].view(_NUMPY_TYPES[spec.dtype])
         return stored[start:stop].astype(np.float32, copy=False)
 
+    def tensors(self) -> dict[str, Values]:
+        """Return all tensors in their shapes, as `read` does."""
+        return {spec.name: self.read(spec.name).reshape(spec.shape) for spec in self.layout.specs}
+
 
 class TensorWriter:
     """Writes tensors in the order of the layout; see `writing`."""
@@ -283,8 +287,7 @@ def read_tensors(path: Path) -> dict[str, Values]:
     Raises:
         RefusedError: MALFORMED.
     """
-    file = TensorFile(path)
-    return {spec.name: file.read(spec.name).reshape(spec.shape).copy() for spec in file.layout.specs}
+    return {name: values.copy() for name, values in TensorFile(path).tensors().items()}
 
 
 def encode_update(path: Path, source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:

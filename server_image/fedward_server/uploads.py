@@ -10,7 +10,7 @@ import threading
 from collections.abc import Collection
 from pathlib import Path
 
-from fedward_protocol.files import refusing_when_full, sync_directory
+from fedward_protocol.files import refusing_when_full, start_writeback, sync_directory
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -160,6 +160,7 @@ class Upload:
             except BaseException:
                 os.ftruncate(self._fd, self.offset)
                 raise
+            start_writeback(self._fd, offset, len(data))
             self._hash.update(data)
             self.offset += len(data)
 

@@ -8,7 +8,7 @@ import itertools
 import logging
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,7 +20,7 @@ from fedward_node.trainer.downloads import download
 from fedward_node.trainer.evaluations import Evaluations, gains
 from fedward_node.trainer.gpu_usage import GpuUsage
 from fedward_node.trainer.handover import Handover
-from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task
+from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task, UpdateFormat
 from fedward_node.trainer.session import (
     BACKOFF,
     Decision,
@@ -36,7 +36,7 @@ from fedward_node.trainer.throughput import Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.encodings.updates import Difference, write_update
-from fedward_protocol.files import FileDigest, refusing_when_full, replacing
+from fedward_protocol.files import FileDigest, refusing_when_full, replacing, sync_file
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
@@ -244,7 +244,8 @@ class Agent:
         logs.about(round=instruction.round)
         _log.info("round begins", extra={"model": instruction.model.digest.hex()[:12]})
         self._state.tidy(instruction.round)
-        header = self._state.update(instruction.round, instruction.model.digest) or await self._make_update(instruction)
+        stored = await asyncio.to_thread(self._state.update, instruction.round, instruction.model.digest)
+        header = stored or await self._make_update(instruction)
         # The update may come from an earlier attempt that started from the same checkpoint.
         header.job.CopyFrom(self._job)
         self._report(instruction.round, "submit")
@@ -256,16 +257,21 @@ class Agent:
         model = await self._fetch(instruction.model, instruction.round)
         fetch_s = time.monotonic() - started
         known = self._state.evaluation(instruction.model.digest)
-        trained, path = self._state.trained_path, self._state.update_path(instruction.round)
+        draft = self._state.trained_path
         self._state.forget_update(instruction.round)
         evaluates = instruction.evaluate and known is None
         contributed = self._contributed_round(instruction)
-        task = Task(instruction.round, model, trained, evaluates, contributed, best_round=instruction.best_round)
-        result = await self._run(task)
+        task = Task(instruction.round, model, draft, evaluates, contributed, best_round=instruction.best_round)
+        result = await self._run(replace(task, update_format=self._update_format()))
         if task.evaluates:
             known = await self._store_evaluation(instruction.model, result)
         evaluation = known or pb.Evaluation()
-        digest = await self._retry(lambda _: asyncio.to_thread(self._encode, path, trained, model))
+        digest = result.output
+        assert digest is not None, "a task that trains has an output"
+        if result.epsilon or self._plan.training.differential_privacy:
+            # Training again after a power cut would release other noise for a round that is charged once.
+            await asyncio.to_thread(sync_file, draft)
+        draft.replace(self._state.update_path(instruction.round))
         header = pb.UpdateHeader(
             site=self._site,
             round=instruction.round,
@@ -290,12 +296,12 @@ class Agent:
         _log.info("update is ready", extra=found)
         return header
 
-    def _encode(self, path: Path, trained: Path, model: Path) -> FileDigest:
+    def _update_format(self) -> UpdateFormat:
         welcome = self._session.welcome
         # Filters and masks need exact values; the gateway encodes the update afterwards.
         is_rewritten = self._plan.privacy.filters or welcome.filtered or self._plan.aggregation.is_secure
         encoding = "fp32" if is_rewritten else self._plan.transport.encoding
-        return encode_difference(path, trained, model, encoding, packs=welcome.packs)
+        return UpdateFormat(encoding, welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model
@@ -396,7 +402,7 @@ async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:
 
 
 def encode_difference(path: Path, trained: Path, model: Path, encoding: Encoding, *, packs: bool = False) -> FileDigest:
-    """Write the difference of two safetensors files as an update."""
+    """Write the difference of two safetensors files as an update. Kept for programs of 0.2."""
     after, before = TensorFile(trained), TensorFile(model)
     with refusing_when_full(), replacing(path) as file:
         return write_update(file, Difference(after, before), before.layout, encoding, packs=packs)

@@ -16,7 +16,7 @@ import struct
 import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -26,7 +26,8 @@ from fedward_node.trainer.gpu import require_allocated_gpus
 from fedward_node.trainer.launch import EndedError, command, program_environment
 from fedward_node.trainer.launch import create_first_model as create_first_model
 from fedward_node.trainer.watchdog import Watchdog, least_silence_s
-from fedward_protocol.plan import Plan, seed_of
+from fedward_protocol.files import FileDigest
+from fedward_protocol.plan import Encoding, Plan, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_CRASHES = 3
@@ -55,6 +56,14 @@ class Cases:
 
 
 @dataclass(frozen=True, slots=True)
+class UpdateFormat:
+    """How an update is written; see `fedward_protocol.encodings.updates.write_update`."""
+
+    encoding: Encoding
+    packs: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Task:
     """One round's work.
 
@@ -66,6 +75,7 @@ class Task:
         contributed_round: the last aggregated round with an update of this site; 0 if none is known.
         tests: whether to evaluate on the test cases.
         best_round: of the best model so far, whose local tensors are kept; 0 if it is not known.
+        update_format: with it, `output` gets the update instead of the trained weights.
     """
 
     round: int
@@ -75,11 +85,12 @@ class Task:
     contributed_round: int = 0
     tests: bool = field(default=False, kw_only=True)
     best_round: int = 0
+    update_format: UpdateFormat | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """What a program returned for a task; the trained weights are in the task's output file."""
+    """What a program returned for a task; the weights or the update are in the task's output file."""
 
     samples: int
     metrics: Mapping[str, tuple[float, int]]
@@ -92,6 +103,8 @@ class Result:
     """Privacy loss of a patient in the job so far; 0 where the program does not say."""
     delta: float = 0.0
     scores: CaseScores | None = field(default=None, kw_only=True)
+    output: FileDigest | None = field(default=None, kw_only=True)
+    """Of the task's output file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,7 +272,10 @@ class ProgramProcess:
         seconds = (found["seconds"]["evaluate"], found["seconds"]["train"])
         privacy_loss = (found["epsilon"], found["delta"])
         scores = CaseScores.from_json(scores_file.read_bytes()) if scores_file.exists() else None
-        return Result(found["samples"], metrics, found["steps"], found["loss"], *seconds, *privacy_loss, scores=scores)
+        written = found["output"]
+        output = FileDigest(bytes.fromhex(written["digest"]), written["nbytes"]) if written else None
+        counts = (found["samples"], metrics, found["steps"], found["loss"])
+        return Result(*counts, *seconds, *privacy_loss, scores=scores, output=output)
 
     async def _next_in_time(self) -> dict[str, Any]:
         """Wait for the program's next message during a task.
@@ -303,6 +319,7 @@ class ProgramProcess:
             "rounds": self._plan.rounds.count,
             "model": str(task.model),
             "output": str(task.output or ""),
+            "update_format": asdict(task.update_format) if task.update_format else None,
             "trains": trains,
             "evaluates": task.evaluates,
             "contributed_round": task.contributed_round,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedward_protocol.files import write_file
+from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -37,10 +37,16 @@ class State:
         write_file(record, evaluation.SerializeToString())
 
     def update(self, round_number: int, model_digest: bytes) -> pb.UpdateHeader | None:
-        """Return the header of a round's complete update to this model, if there is one."""
+        """Return the header of a round's complete update to this model, if there is one.
+
+        Syncing an update to disk would take much of a round, so its digest is checked: a power cut may have damaged it.
+        """
         record = self.update_path(round_number).with_suffix(".pb")
         header = pb.UpdateHeader.FromString(record.read_bytes()) if record.exists() else None
-        return header if header is not None and header.model_digest == model_digest else None
+        if header is None or header.model_digest != model_digest:
+            return None
+        path = self.update_path(round_number)
+        return header if path.exists() and digest_file(path).digest == header.digest else None
 
     def store_update(self, header: pb.UpdateHeader) -> None:
         """Store the header of an update whose file is complete: the round is not trained again."""
@@ -48,8 +54,10 @@ class State:
         self.trained_path.unlink(missing_ok=True)
 
     def forget_update(self, round_number: int) -> None:
-        """Delete an update's header, before its file is rewritten."""
-        self.update_path(round_number).with_suffix(".pb").unlink(missing_ok=True)
+        """Delete an update, before it is made again."""
+        path = self.update_path(round_number)
+        for file in (path.with_suffix(".pb"), path, self.trained_path):
+            file.unlink(missing_ok=True)
 
     def tidy(self, round_number: int, model_digest: bytes = b"") -> None:
         """Delete updates of earlier rounds, and all other models if one is named."""

@@ -5,13 +5,14 @@ import errno
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import numpy as np
 import pytest
 from hack.kube.waiting import PATIENCE_S
 from tests.unit.node.factories import FEDERATION, SITE
 
-from fedward_node.trainer.agent import Assignment, take_part
+from fedward_node.trainer.agent import Assignment, encode_difference, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
 from fedward_protocol.backoff import Backoff
@@ -55,8 +56,10 @@ class AddOne:
             self.stopped.append(task.round)
             raise
         weights = {name: values + np.float32(task.round) for name, values in read_tensors(task.model).items()}
-        write_tensors(task.output, weights)
-        return Result(20, metrics, steps=40, loss=0.25)
+        trained, wanted = task.output.with_name("weights"), task.update_format
+        write_tensors(trained, weights)
+        output = encode_difference(task.output, trained, task.model, wanted.encoding, packs=wanted.packs)
+        return Result(20, metrics, steps=40, loss=0.25, output=output)
 
     async def close(self, *, finished):
         self.finished = finished
@@ -397,3 +400,19 @@ async def test_a_round_that_meets_a_full_disk_is_repeated_without_a_new_instruct
     start(site, OnAFullDisk())
     await hub.until(lambda: hub.complete)
     assert len(hub.certificates) == 1  # a reconnection would have repeated the instruction
+
+
+@pytest.mark.parametrize("damage", [Path.unlink, lambda path: path.write_bytes(bytes(path.stat().st_size))])
+async def test_a_stored_update_that_a_power_cut_has_damaged_is_made_again(site, hub, start, train, tmp_path, damage):
+    hub.instruction = train()
+    hub.refusal = Reason.STORAGE_FULL
+    agent = start(site)
+    await hub.until(lambda: hub.headers)
+    await kill(agent)
+    (stored,) = tmp_path.glob("trainer/*/updates/1.safetensors")
+    damage(stored)
+    hub.refusal = None
+    again = AddOne()
+    start(site, again)
+    await hub.until(lambda: hub.complete)
+    assert again.trained == [1]
