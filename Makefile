@@ -3,10 +3,12 @@ PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
+DEMO_READY := $(VENV)/.ready-for-demo
 REQUIREMENTS := scripts/requirements
 SKIPPED := .pytest_cache/skipped
 QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
+DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 
 .DEFAULT_GOAL := help
 .PHONY: help setup demo check test static lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
@@ -14,19 +16,32 @@ LOCKED := operator server gateway tracker node phantom cli
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
-setup: $(READY) ## the virtual environment, with every part of Fedward in it
-$(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
+define create_environment
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "Fedward needs Python 3.11 or newer; name one with: make PYTHON=python3.12 ...")'
 	@test -x $(BIN)/uv || echo "Setting up $(VENV): about 3 GB to download, most of it torch; once"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@$(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $(REQUIREMENTS)/bootstrap.txt
+endef
+INSTALL := $(BIN)/uv pip install --quiet --python $(BIN)/python
+
+setup: $(READY) ## the virtual environment, with every part of Fedward and the developer tools
+$(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
+	$(create_environment)
 	@$(BIN)/uv pip sync --quiet --compile-bytecode --python $(BIN)/python --require-hashes $(REQUIREMENTS)/dev.txt
 	@# rt-utils installs its own tests under this name, where they would hide ours.
 	@rm -rf $(VENV)/lib/python*/site-packages/tests
-	@$(BIN)/uv pip install --quiet --python $(BIN)/python --no-deps --no-build-isolation --editable .
+	@$(INSTALL) --no-deps --no-build-isolation --editable .
+	@touch $@ $(DEMO_READY)
+
+# A part of what `setup` installs, in the same versions, so either can follow the other.
+$(DEMO_READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(DEMO_LOCKS)
+	$(create_environment)
+	@$(INSTALL) --compile-bytecode --require-hashes $(addprefix -r ,$(DEMO_LOCKS))
+	@sed -n '/^editables==/,/[^\\]$$/p' $(REQUIREMENTS)/dev.txt | $(INSTALL) --require-hashes -r -
+	@$(INSTALL) --no-deps --no-build-isolation --editable .
 	@touch $@
 
-demo: setup     ## four synthetic hospitals train one model on this machine, which then segments held-out scans
+demo: $(DEMO_READY) ## four synthetic hospitals train one model on this machine, which then segments held-out scans
 	@$(BIN)/fedward phantom data/phantom
 	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
 	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
