@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import json
 import os
+import statistics
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 from bench import Row
+from bench.pairs import paired
 
 FRAMEWORKS = {
     "fedward": ("Fedward", None),
@@ -24,6 +27,7 @@ FRAMEWORKS = {
 }
 """Title and requirement, by the function in `bench.frameworks.drivers`."""
 ENVIRONMENTS = Path(os.environ.get("FEDWARD_BENCH_ENVIRONMENTS", "out/bench-environments")).absolute()
+PAIRS = 3
 ISOLATED = ("unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
 
 
@@ -31,12 +35,30 @@ def rows(*arguments: str) -> Iterator[Row]:
     names = [each for each in arguments if each in FRAMEWORKS] or list(FRAMEWORKS)
     sizes = [each for each in arguments if each not in FRAMEWORKS] or ["2x1", "8x100"]
     for size in sizes:
-        sites, megabytes = size.split("x")
-        for name in names:
-            title, requirement = FRAMEWORKS[name]
-            seconds, memory = _measure(name, _install(requirement), sites, megabytes)
-            yield Row(f"{title}, {sites} sites x {megabytes} MB: round", seconds, "s")
-            yield Row("    server memory", memory / 1e9, "GB")
+        yield from _rows_of_size(names, size)
+
+
+def _rows_of_size(names: list[str], size: str) -> Iterator[Row]:
+    """Measure Fedward and FLARE in pairs if both are named, and the others once; yield the medians."""
+    sites, megabytes = size.split("x")
+    programs = {name: _install(FRAMEWORKS[name][1]) for name in names}
+    runs: dict[str, list[list[float]]] = {name: [] for name in names}
+
+    def round_seconds(name: str) -> float:
+        runs[name].append(_measure(name, programs[name], sites, megabytes))
+        seconds, memory = runs[name][-1]
+        print(f"{name}: {seconds:.3g} s, {memory / 1e9:.3g} GB", file=sys.stderr, flush=True)
+        return seconds
+
+    if {"fedward", "flare"} <= runs.keys():
+        title = f"round, {sites} sites x {megabytes} MB, to NVIDIA FLARE"
+        yield from paired(title, partial(round_seconds, "fedward"), partial(round_seconds, "flare"), 0.5, PAIRS)
+    for name in names:
+        if not runs[name]:
+            round_seconds(name)
+        seconds, memory = map(statistics.median, zip(*runs[name], strict=True))
+        yield Row(f"{FRAMEWORKS[name][0]}, {sites} sites x {megabytes} MB: round", seconds, "s")
+        yield Row("    server memory", memory / 1e9, "GB")
 
 
 def _install(requirement: str | None) -> Path:
