@@ -57,6 +57,8 @@ tests:
   - {series: 'fedward_gateway_attending{job_name="e"}', values: 1x400}
   - {series: 'fedward_trainer_stage{job_name="e",stage="wait"}', values: 1x400}
   - {series: 'fedward_trainer_cases_total{job_name="e"}', values: 80x400}
+  - {series: 'fedward_trainer_data_wait_ratio{job_name="d"}', values: 0.7x14 stale 0.7x400}
+  - {series: 'fedward_trainer_data_wait_ratio{job_name="e"}', values: 0.3x400}
   # FedwardGatewayDisconnected covers the reason HubUnreachable.
   - {series: 'fedward_gateway_refusals_total{job_name="a",reason="PlanMismatch"}', values: _x10 1 2 3x400}
   - {series: 'fedward_gateway_refusals_total{job_name="a",reason="HubUnreachable"}', values: _x10 9x400}
@@ -71,6 +73,7 @@ tests:
     - {value: 1, labels: '{alertname="FedwardBudgetNearlySpent",dataset="brats",unit="patient"}'}
     - {value: 1, labels: '{alertname="FedwardGatewayDisconnected",job_name="a"}'}
     - {value: 1, labels: '{alertname="FedwardTrainerStuck",job_name="c"}'}
+    - {value: 1, labels: '{alertname="FedwardTrainerWaitsForData",job_name="d"}'}
     - {value: 1, labels: '{alertname="FedwardGatewayRefusalsRising",job_name="a",reason="PlanMismatch"}'}
 
 - name: missing metrics, by site where another part of it is scraped

@@ -33,6 +33,18 @@ groups:
       description: The trainer has processed no case for 15 minutes.
       runbook_url: docs/alerts.md#fedwardtrainerstuck
 
+  - alert: FedwardTrainerWaitsForData
+    # The ratio has no value between rounds.
+    expr: |-
+      avg_over_time(fedward_trainer_data_wait_ratio[15m]) > 0.5
+        and on (job_namespace, job_name, site) fedward_gateway_attending == 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} mostly waits for data
+      description: It waits for {{ $value | humanizePercentage }} of its training time. Give it more cores or a faster disk.
+      runbook_url: docs/alerts.md#fedwardtrainerwaitsfordata
+
   - alert: FedwardTrainerNodeUnreachable
     expr: max by (job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1
     for: 2m

@@ -3,21 +3,31 @@
 from __future__ import annotations
 
 import functools
+import json
 import os
 import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
 _DRIVERS = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """NVIDIA, WSL and AMD. Without any of them, the seconds that torch takes to load are saved."""
-_PRINT_MEMORY = """
+_EXAMINE = """
+import json
 from torch import cuda
-print(*(cuda.get_device_properties(index).total_memory for index in range(cuda.device_count())))
+from fedward_imaging.gpu_check import examine
+report = examine()
+cards = range(cuda.device_count() if cuda.is_initialized() else 0)
+print(json.dumps(report | {"sizes": [cuda.get_device_properties(index).total_memory for index in cards]}))
 """
+_CUDA_12 = (
+    "pip install --force-reinstall 'torch>=2.10,<2.14' torchvision --index-url https://download.pytorch.org/whl/cu126"
+)
 _MODELS_A_ROUND = 4
 """The most that the aggregator needs free to accept an update: the update, the next model and two moments."""
 _RECORDS_NBYTES = 2**20
@@ -39,15 +49,39 @@ def cores() -> int:
 
 
 @functools.cache
+def _examine() -> dict[str, Any]:
+    """Return the GPU check's report and the cards' sizes. Another process runs it, so this one holds no GPU memory."""
+    has_driver = any(Path(driver).exists() for driver in _DRIVERS)
+    if not has_driver or os.environ.get(VISIBLE_GPUS) in ("", "-1") or find_spec("torch") is None:
+        return {"problem": None, "sizes": []}
+    done = subprocess.run([sys.executable, "-c", _EXAMINE], capture_output=True, text=True, check=False)  # noqa: S603
+    if done.returncode:
+        last_line = done.stderr.strip().rpartition("\n")[2]
+        return {"problem": last_line or f"the check ended with exit code {done.returncode}", "sizes": []}
+    report: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
+    return report
+
+
+def gpu_warning() -> str | None:
+    """Return why torch cannot train on this machine's NVIDIA card, and the remedy; None if it can, or there is none."""
+    report = _examine()
+    # WSL and AMD's integrated graphics have a driver's file also without a card to train on.
+    if not report["problem"] or shutil.which("nvidia-smi") is None:
+        return None
+    effect = "training on it will probably fail" if report["sizes"] else "training runs on the CPU"
+    return (
+        f"PyTorch cannot use the GPU, so {effect}: {report['problem']}. With a driver before 580, or a V100 or older, "
+        f"run: {_CUDA_12}. To train on the CPU, set {VISIBLE_GPUS}=-1"
+    )
+
+
+@functools.cache
 def gpus() -> tuple[Gpu, ...]:
-    """Return the GPUs that torch can use. Another process counts them, so that this one holds no GPU memory."""
-    if not any(Path(driver).exists() for driver in _DRIVERS):
-        return ()
-    done = subprocess.run([sys.executable, "-c", _PRINT_MEMORY], capture_output=True, text=True, check=False)  # noqa: S603
-    sizes = [] if done.returncode else done.stdout.splitlines()[-1].split()
+    """Return the GPUs that torch finds."""
+    sizes = _examine()["sizes"]
     visible = os.environ.get(VISIBLE_GPUS)
     names = visible.split(",") if visible else map(str, range(len(sizes)))
-    return tuple(Gpu(name.strip(), int(size)) for name, size in zip(names, sizes, strict=False))
+    return tuple(Gpu(name.strip(), size) for name, size in zip(names, sizes, strict=False))
 
 
 def share_gpus(cards: Sequence[Gpu], sites: Sequence[str], processes: int = 1) -> dict[str, str]:

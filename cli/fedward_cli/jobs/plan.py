@@ -20,6 +20,7 @@ from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.probes import TERMINATION_LOG
@@ -88,6 +89,8 @@ def notes(job: JobFile) -> list[str]:
     found = [line for document in job.documents for line in deprecated.warnings(document)]
     found += _scores_left_out(spec)
     found += file_notes(job)
+    if unused := unused_gpus_warning(spec):
+        found.append(unused)
     for section, names in _NOT_FOR_BUNDLES.items() if spec.model.bundle else ():
         ignored = sorted(map(to_camel, names & getattr(spec, section).model_fields_set))
         found += [f"spec.{section}.{name} has no effect; the bundle's configuration decides" for name in ignored]

@@ -20,7 +20,7 @@ from fedward.initial import describe_left_out
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.jobs.machine import disk_shortage
+from fedward_cli.jobs.machine import disk_shortage, gpu_warning
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
@@ -48,6 +48,7 @@ from fedward_cli.runs.outcome import Ending, deliver, result_of
 from fedward_cli.runs.progress import of_status
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
+from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe
@@ -62,7 +63,7 @@ _ENDS_OF_JOBS = (Reason.QUORUM_LOST, Reason.MASKS_LOST, Reason.DEADLINE_EXCEEDED
 """The reasons with which the aggregator dismisses sites that did nothing wrong."""
 _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
-_DISK_POLL_S = 2.0
+_POLL_S = 2.0
 _STOP_POLL_S = 0.2
 
 _Task = asyncio.Task[int]
@@ -100,6 +101,8 @@ def run_local(
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()
     try:
+        if warning := gpu_warning():
+            view.say(f"warning: {warning}")
         job = configure_job(job, view.say, out).check_local()
         job.data_folders()
         with ExitStack() as after, locked(folder):
@@ -245,11 +248,11 @@ class _Run:
             observer = asyncio.ensure_future(
                 observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
             )
-            disk = asyncio.ensure_future(self._watch_disk())
+            watchers = [asyncio.ensure_future(each) for each in (self._watch_disk(), self._watch_loaders())]
             try:
                 failure = await self._wait(tasks, observer)
             finally:
-                await _stop(disk, observer, *tasks.values())
+                await _stop(*watchers, observer, *tasks.values())
         problems = tuple(self.lost.values())
         if failure:
             if self.folder.refusal("initialise") and not self.folder.initial.exists():
@@ -281,7 +284,16 @@ class _Run:
             if shortage and not was_full:
                 self.view.say(f"warning: {shortage}")
             was_full = shortage is not None
-            await asyncio.sleep(_DISK_POLL_S)
+            await asyncio.sleep(_POLL_S)
+
+    async def _watch_loaders(self) -> None:
+        """Report GPUs that mostly wait for data. The aggregator's status lacks that, because it stays at a site."""
+        while True:
+            for site in self.attempt.plan.sites:
+                with contextlib.suppress(FileNotFoundError):
+                    (self.folder.trainer(site) / WAITS_FOR_DATA).unlink()
+                    self.view.say(f"warning: at {site}, {WAITS_FOR_DATA_WARNING}")
+            await asyncio.sleep(_POLL_S)
 
     def _start(self, commands: Commands) -> dict[str, _Task]:
         """Start everything at once; each process waits for what it needs."""

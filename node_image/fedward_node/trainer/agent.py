@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import importlib.metadata
 import itertools
 import logging
@@ -31,8 +32,8 @@ from fedward_node.trainer.session import (
     explain,
 )
 from fedward_node.trainer.state import State
+from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING, Throughput
 from fedward_node.trainer.throughput import WINDOW_S as WINDOW_S
-from fedward_node.trainer.throughput import Throughput
 from fedward_protocol import job_token, logs
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.encodings.updates import Difference, write_update
@@ -124,6 +125,7 @@ class Agent:
             self._cohort = CohortKeeper(gateway, self._plan, assignment.data, assignment.state, assignment.job_token)
         self._throughput = Throughput()
         self._gpu = GpuUsage()
+        self._has_warned_of_waits = False
         self._session: Session
 
     async def run(self) -> None:
@@ -180,6 +182,11 @@ class Agent:
 
     def _measurements(self, stage: str) -> pb.Throughput:
         measured = self._throughput.read(stage)
+        if self._gpu.uuid and not self._has_warned_of_waits and self._throughput.mostly_waits(measured):
+            self._has_warned_of_waits = True
+            _log.warning(WAITS_FOR_DATA_WARNING, extra={"ratio": round(measured.data_wait_ratio, 2)})
+            with contextlib.suppress(OSError):
+                (self._folder / WAITS_FOR_DATA).touch()
         measured.MergeFrom(self._gpu.latest)
         return measured
 

@@ -11,6 +11,11 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 WINDOW_S = 60.0
 """The throughput is an average over this time."""
+WAITS_FOR_DATA = "waits-for-data"
+"""An empty file in the state folder of a trainer whose GPU mostly waits for data; `fedward run` reports it."""
+WAITS_FOR_DATA_WARNING = (
+    "the GPU waits for data more than half of the time; give the trainer more cores, or put its data on a faster disk"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,3 +57,8 @@ class Throughput:
         if last.amp_scale is not None:
             throughput.amp_scale = last.amp_scale
         return throughput
+
+    def mostly_waits(self, measured: pb.Throughput) -> bool:
+        """Return whether the latest `read` shows more waiting than training, beyond the start of a loader."""
+        is_settled = bool(self._recent) and self._recent[-1].ended - self._recent[0].ended >= WINDOW_S / 2
+        return is_settled and measured.data_wait_ratio > 0.5

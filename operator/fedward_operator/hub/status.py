@@ -19,6 +19,7 @@ from fedward_operator.api.job import (
     FederatedJobStatus,
     quorum_of,
 )
+from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.conditions import Finding, find
 from fedward_operator.hub.children import Manifest
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
@@ -242,6 +243,8 @@ def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Seq
     else:
         yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
     message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
+    if warning := unused_gpus_warning(seen.spec):
+        message += f"; warning: {warning}"
     yield Finding("Running", stage is Stage.RUNNING and why is None, _state(seen, decision, standing), message)
     yield _quorum(seen, stage, sites)
     yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)

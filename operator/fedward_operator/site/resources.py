@@ -41,6 +41,8 @@ INSPECTION = "inspection"
 _COPY_PART = "import os, shutil, sys; os.path.exists(sys.argv[1]) and shutil.copyfile(*sys.argv[1:])"
 """Not a subcommand, so that it works in trainer images of every version."""
 
+_CORES_PER_GPU = 2
+"""Reserved if neither job nor policy names any. More might not fit beside the gateway on a GPU node with four cores."""
 _CHECKPOINT_S = 120
 _TOKEN_LIFE, _CLOCK_SKEW = timedelta(days=30), timedelta(minutes=5)
 
@@ -307,8 +309,12 @@ def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume 
 
 
 def _resources(admitted: Admitted) -> Manifest:
+    gpus = admitted.gpus or {}
     requests = dict(admitted.resources)
-    return {"requests": requests, "limits": requests | {name: str(n) for name, n in (admitted.gpus or {}).items()}}
+    limits = requests | {name: str(count) for name, count in gpus.items()}
+    if gpus and "cpu" not in requests:  # without a limit, so that the loader can also use idle cores
+        requests["cpu"] = str(_CORES_PER_GPU * sum(gpus.values()))
+    return {"requests": requests, "limits": limits}
 
 
 def _data_volume(volume: Volume) -> Manifest:

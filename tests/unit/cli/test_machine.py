@@ -1,7 +1,10 @@
 """How a local run uses the machine, and how long it takes."""
 
 import os
+import re
 import shutil
+import subprocess
+import sys
 
 import pytest
 
@@ -17,6 +20,19 @@ def test_sites_take_turns_on_the_allowed_gpus():
     assert share_gpus(cards[:2], "abc") == {"a": "2,3", "b": "3,2", "c": "2,3"}
     assert share_gpus(cards, "ab", processes=2) == {"a": "2,3,5,6", "b": "5,6,2,3"}
     assert share_gpus([], "ab") == {}
+
+
+@pytest.mark.torch
+def test_a_driver_that_torch_cannot_use_gives_its_problem_and_the_install_command(tmp_path):
+    (tmp_path / "nvidia-smi").touch(0o755)
+    code = "import fedward_cli.jobs.machine as it; it._DRIVERS = ['/dev/null']; print(it.gpus(), it.gpu_warning())"
+
+    def printed(visible):
+        environment = os.environ | {"PATH": str(tmp_path), "CUDA_VISIBLE_DEVICES": visible}
+        return subprocess.check_output([sys.executable, "-c", code], env=environment, text=True)
+
+    assert re.match(r"\(\) PyTorch .* so training runs on the CPU: .*(NVIDIA|CUDA).*cu126", printed("99"))
+    assert printed("-1") == "() None\n"
 
 
 def test_the_first_model_is_created_without_a_gpu(tmp_path, documents):

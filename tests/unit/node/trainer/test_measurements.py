@@ -33,3 +33,11 @@ def test_the_wait_for_data_is_of_the_last_minute_of_training():
         measured.add(2, waited, scale)
     assert measured.read("train") == pb.Throughput(cases=8, cases_per_second=0.5, data_wait_ratio=0.25, amp_scale=1024)
     assert measured.read("submit") == pb.Throughput(cases=8)
+
+
+@pytest.mark.parametrize(("seconds", "waited", "expected"), [(40, 0.6, True), (40, 0.4, False), (10, 0.9, False)])
+def test_a_trainer_mostly_waits_only_if_that_lasts(seconds, waited, expected):
+    throughput = Throughput(iter([*range(seconds), seconds]).__next__)
+    for _ in range(seconds):
+        throughput.add(2, waited)
+    assert throughput.mostly_waits(throughput.read("train")) is expected

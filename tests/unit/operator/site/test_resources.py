@@ -89,6 +89,19 @@ def test_a_trainer_uses_no_more_than_it_was_given(changes, threads, gpus, shared
     assert {"name": "shared-memory", "emptyDir": {"medium": "Memory", "sizeLimit": shared_memory}} in pod["volumes"]
 
 
+@pytest.mark.parametrize(
+    ("changes", "requested", "limit"),
+    [
+        ({"resources": {}, "gpus": {"nvidia.com/gpu": 3}}, "6", None),
+        ({"resources": {"cpu": "500m"}}, "500m", "500m"),
+        ({"resources": {}, "gpus": None}, None, None),
+    ],
+)
+def test_each_gpu_comes_with_cores_unless_job_or_policy_name_them(changes, requested, limit):
+    found = trainer(**changes)["containers"][0]["resources"]
+    assert (found["requests"].get("cpu"), found["limits"].get("cpu")) == (requested, limit)
+
+
 def test_inspections_run_on_the_trainers_nodes_without_a_gpu():
     pod = inspection(gpus={"nodeSelector": {"pool": "research"}})
     assert pod["nodeSelector"] == {"pool": "research"}
