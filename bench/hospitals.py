@@ -1,13 +1,15 @@
 """The experiment of Li et al. (2019) with real institutions: together, pooled, each alone and each left out.
 
-`python -m bench hospitals DIR [OUT [ARMS]]` takes a folder with one data set for each hospital, in nnU-Net's layout.
-ARMS are shell patterns such as `federated,alone-*`. Run it again to resume. OUT (out/hospitals by default) gets the
+`python -m bench hospitals DIR [OUT [ARMS [FIELD=VALUE...]]]` takes a folder with one data set for each hospital, in
+nnU-Net's layout. ARMS are shell patterns such as `federated,alone-*`. Fields such as `rounds.count=15` shorten the
+federation's training, and the other arms follow it. Run it again to resume. OUT (out/hospitals by default) gets the
 runs and `table.md`.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import shutil
 import sys
 import tempfile
@@ -28,7 +30,7 @@ from bench.paper import SHARING, read_plan
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.layouts import find_cases
-from fedward_protocol.plan import Data
+from fedward_protocol.plan import Data, Plan
 
 TEST_SHARE = 0.25
 FEDERATED = "federated"
@@ -44,22 +46,22 @@ class Arm:
 
     Attributes:
         sites: the data folder of each.
-        keeps_epochs: whether it uses each case as often as the federation does; otherwise it has the automatic budget.
+        settings: of the job, besides those that follow from the federation's plan.
     """
 
     sites: Mapping[str, Path]
-    keeps_epochs: bool = False
     settings: Mapping[str, Any] = field(default_factory=dict)
 
 
-def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*") -> Iterator[Row]:
+def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *fields: str) -> Iterator[Row]:
     hospitals = sorted(path.parent for path in Path(source).glob("*/dataset.json")) if source else []
     if len(hospitals) < 2:
         sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
     folder = Path(out).resolve()
     sites = {each.name: hold_out_test_patients(each, folder / "data" / each.name) for each in hospitals}
     results: dict[str, dict[str, Any]] = {}
-    for name, arm in arms(sites, folder).items():
+    settings = {key: json.loads(value) for key, _, value in (each.partition("=") for each in fields)}
+    for name, arm in arms(sites, folder, settings).items():
         is_wanted = name == FEDERATED or any(fnmatchcase(name, pattern) for pattern in wanted.split(","))
         if is_wanted or (folder / f"{name}.json").exists():
             results[name] = result_of(name, arm, folder, sites)
@@ -78,13 +80,13 @@ def hold_out_test_patients(source: Path, folder: Path) -> Path:
     return folder / "north"
 
 
-def arms(sites: Mapping[str, Path], folder: Path) -> dict[str, Arm]:
-    found = {FEDERATED: Arm(sites), "pooled": Arm({"pooled": pool(sites, folder / "pooled-data")})}
-    found |= {f"alone-{name}": Arm({name: path}, keeps_epochs=True) for name, path in sites.items()}
+def arms(sites: Mapping[str, Path], folder: Path, settings: Mapping[str, Any]) -> dict[str, Arm]:
+    found = {FEDERATED: Arm(sites, settings), "pooled": Arm({"pooled": pool(sites, folder / "pooled-data")})}
+    found |= {f"alone-{name}": Arm({name: path}) for name, path in sites.items()}
     found[SHARING.name] = Arm(sites, settings=SHARING.settings)
     for absent in sites:
         others = {name: path for name, path in sites.items() if name != absent}
-        found[f"without-{absent}"] = Arm(others, keeps_epochs=True)
+        found[f"without-{absent}"] = Arm(others)
     return found
 
 
@@ -119,28 +121,46 @@ def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> d
     stored = folder / f"{name}.json"
     if not stored.exists():
         settings = dict(arm.settings)
-        if arm.keeps_epochs:
-            plan = read_plan(folder / FEDERATED)
-            steps = plan.training.local_steps
-            settings["rounds.count"] = plan.rounds.count
-            settings["training.localSteps" if steps else "training.localEpochs"] = steps or plan.training.local_epochs
+        if name != FEDERATED:
+            settings |= length_of(arm, read_plan(folder / FEDERATED), sites)
         options = [f"--site={site}={path}" for site, path in arm.sites.items()]
         options += [f"--set={key}={json.dumps(value)}" for key, value in settings.items()]
         seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", run)
-        dice = {
-            site: score(run, path.with_name("test"), folder / "found" / name / site) for site, path in sites.items()
-        }
+        found = folder / "found" / name
+        cpu_seconds(*FEDWARD, "predict", run, test_images(sites, folder / "test-images"), "--out", found, "--overwrite")
+        dice = {site: score(site, path.with_name("test"), found) for site, path in sites.items()}
         stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
     return json.loads(stored.read_text())
 
 
-def score(run: Path, test: Path, out: Path) -> dict[str, float]:
+def length_of(arm: Arm, federated: Plan, sites: Mapping[str, Path]) -> dict[str, int]:
+    """Return the federation's rounds. A single site takes as many steps in each as all hospitals do together."""
+    training = federated.training
+    rounds = {"rounds.count": federated.rounds.count}
+    if training.local_steps:
+        return rounds | {"training.localSteps": training.local_steps * (len(sites) if len(arm.sites) == 1 else 1)}
+    if len(arm.sites) > 1:
+        return rounds | {"training.localEpochs": training.local_epochs}
+    cases = [list(divide(site, find_cases(site).cases, DATA, seed=0)).count("training") for site in sites.values()]
+    steps = sum(math.ceil(count / training.batch_size) for count in cases)
+    return rounds | {"training.localSteps": training.local_epochs * steps}
+
+
+def test_images(sites: Mapping[str, Path], folder: Path) -> Path:
+    """Copy the test images of all hospitals into one folder, so that one command predicts them."""
+    folder.mkdir(exist_ok=True)
+    for name, site in sites.items():
+        for file in site.with_name("test").glob("imagesTr/*"):
+            shutil.copyfile(file, folder / f"{name}-{file.name}")
+    return folder
+
+
+def score(site: str, test: Path, out: Path) -> dict[str, float]:
     """Return each patient's mean Dice over cases and labels, from the files that `fedward predict` writes."""
-    cpu_seconds(*FEDWARD, "predict", run, test / "imagesTr", "--out", out, "--overwrite")
     found = find_cases(test)
     scores: dict[str, list[float]] = {}
     for case, patient in zip(found.cases, case_patients(found, DATA), strict=True):
-        truth, predicted = read(case.label.path), read(out / case.label.path.name)
+        truth, predicted = read(case.label.path), read(out / f"{site}-{case.label.path.name}")
         for value in np.union1d(truth[truth > 0], predicted[predicted > 0]):
             both = np.sum((truth == value) & (predicted == value))
             scores.setdefault(patient, []).append(2 * both / (np.sum(truth == value) + np.sum(predicted == value)))

@@ -9,6 +9,7 @@ from fedward_autoconfig.sides import sided_axes
 
 _AXES = {2: ("horizontal", "vertical"), 3: ("left-right", "front-back", "foot-head")}
 _QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "noise": 0.0, "intensity": 0.1}
+_SLICES = {"probability": 0.7, "rotation": 20.0, "scaling": 0.25, "translation": 0.1, "gamma": 0.3, "intensity": 0.2}
 _FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 
 
@@ -38,7 +39,10 @@ def choose_mirror(draft: Draft, pool: Pool) -> None:
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     """Choose `training.augmentation` and `training.foregroundFraction`."""
-    if draft.is_quick or draft.is_private:
+    if draft.has_resnet and not draft.is_private:
+        settings = _SLICES
+        reason = "a ResNet soon overfits slices whose geometry and intensities do not vary"
+    elif draft.is_quick or draft.is_private:
         settings = _QUICK
         reason = "a short training hardly overfits, so only contrast and brightness vary"
     else:

@@ -123,11 +123,12 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         corner = self._corner(case, random)
         matrix = None
         source = intersection(window(corner.tolist(), self.patch), whole(shape))
-        if is_turned and (changes.rotation or changes.scaling):
+        if is_turned and (changes.rotation or changes.scaling or changes.translation):
             matrix = np.eye(4)
             matrix[:3, :3] = self._turn(np.array(case["spacing"]), random)
             middle = (np.array(self.patch) - 1) / 2
-            matrix[:3, 3] = corner + middle - matrix[:3, :3] @ middle
+            shift = random.uniform(-1, 1, 3) * (changes.translation or 0) * (np.array(self.patch) - 1)
+            matrix[:3, 3] = corner + shift + middle - matrix[:3, :3] @ middle
             source = source_box(whole(self.patch), matrix, shape)
         assert source is not None
         return Draw(

@@ -24,12 +24,14 @@ from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.specification import has_resnet, volume_patch
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
-from fedward_imaging.training.layers import start_training, trained_parameters
+from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
+_ROUNDS_WITH_OWN_STATISTICS = 0.3
+"""As a share of all rounds."""
 _MOST_OVERFLOWS = 10
 """Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
 
@@ -137,6 +139,8 @@ def _train(
     seed = secrets.randbits(63) if private else task.seed
 
     start_training(network, plan.model)
+    if _has_fixed_statistics(plan, task):
+        fix_statistics(network)
     saved_at = time.monotonic()
     waits: list[float] = []
     remaining = list(itertools.islice(batches, done, total))
@@ -156,6 +160,15 @@ def _train(
             checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
             saved_at = time.monotonic()
     checkpoint.state.update(steps=done, loss=loss_sum)
+
+
+def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
+    """Return whether a pretrained ResNetUNet trains with the averaged statistics (FixBN; Zhong et al., 2024).
+
+    Until then, each site learns with the statistics of its own scans, which the delivered model does not have.
+    """
+    is_pretrained = plan.model.network is not None and plan.model.network.pretrained is not None
+    return is_pretrained and task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS * task.rounds
 
 
 class _Stepper:

@@ -42,6 +42,13 @@ def start_training(network: torch.nn.Module, model: Model) -> None:
             layer.eval()
 
 
+def fix_statistics(network: torch.nn.Module) -> None:
+    """Normalise with the running statistics also in training, and keep them as they are."""
+    for layer in network.modules():
+        if _has_statistics(layer):
+            layer.eval()
+
+
 def repair_variances(network: torch.nn.Module) -> None:
     """Raise running variances to zero where the noise of a privacy filter has made them negative."""
     for name, values in network.named_buffers():

@@ -97,12 +97,19 @@ class Augmentation(Frozen):
     """Random changes of training crops, besides mirroring."""
 
     probability: Annotated[
-        float, Field(ge=0, le=1, description="Of rotation with scaling, of gamma and of noise, each by itself")
+        float,
+        Field(
+            ge=0, le=1, description="Of rotation with scaling and translation, of gamma and of noise, each by itself"
+        ),
     ] = 0.2
     rotation: Annotated[
         float, Field(ge=0, le=180, description="Largest angle in degrees; thick slices turn only in their plane")
     ] = 0.0
     scaling: Annotated[float, Field(ge=0, le=0.5, description="Largest relative change of size")] = 0.0
+    translation: (
+        Annotated[float, Field(ge=0, le=0.5, description="Largest shift of a turned crop, as a share of its sides")]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     gamma: Annotated[float, Field(ge=0, le=0.5, description="Largest distance of the exponent from 1")] = 0.0
     noise: Annotated[float, Field(ge=0, le=1, description="Largest standard deviation of Gaussian noise")] = 0.0
     intensity: Annotated[

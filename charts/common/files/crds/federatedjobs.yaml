@@ -589,7 +589,8 @@ spec:
                     properties:
                       probability:
                         type: number
-                        description: 'Of rotation with scaling, of gamma and of noise, each by itself. Default: 0.2'
+                        description: 'Of rotation with scaling and translation, of gamma and of noise, each by itself. Default:
+                          0.2'
                         minimum: 0
                         maximum: 1
                       rotation:
@@ -600,6 +601,11 @@ spec:
                       scaling:
                         type: number
                         description: 'Largest relative change of size. Default: 0.0'
+                        minimum: 0
+                        maximum: 0.5
+                      translation:
+                        type: number
+                        description: Largest shift of a turned crop, as a share of its sides
                         minimum: 0
                         maximum: 0.5
                       gamma:
@@ -1443,7 +1449,9 @@ spec:
             == 0.0 : oldSelf.spec.training.augmentation.rotation == 0.0)) && (has(self.spec.training.augmentation.scaling)
             == has(oldSelf.spec.training.augmentation.scaling) ? !has(self.spec.training.augmentation.scaling) || self.spec.training.augmentation.scaling
             == oldSelf.spec.training.augmentation.scaling : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.scaling)
-            ? self.spec.training.augmentation.scaling == 0.0 : oldSelf.spec.training.augmentation.scaling == 0.0)) && (has(self.spec.training.augmentation.gamma)
+            ? self.spec.training.augmentation.scaling == 0.0 : oldSelf.spec.training.augmentation.scaling == 0.0)) && (has(self.spec.training.augmentation.translation)
+            == has(oldSelf.spec.training.augmentation.translation) && (!has(self.spec.training.augmentation.translation) ||
+            self.spec.training.augmentation.translation == oldSelf.spec.training.augmentation.translation)) && (has(self.spec.training.augmentation.gamma)
             == has(oldSelf.spec.training.augmentation.gamma) ? !has(self.spec.training.augmentation.gamma) || self.spec.training.augmentation.gamma
             == oldSelf.spec.training.augmentation.gamma : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.gamma)
             ? self.spec.training.augmentation.gamma == 0.0 : oldSelf.spec.training.augmentation.gamma == 0.0)) && (has(self.spec.training.augmentation.noise)

@@ -9,7 +9,15 @@ from fedward_protocol.plan import Augmentation
 
 pytestmark = pytest.mark.torch
 
-EVERYTHING = {"probability": 0.5, "rotation": 30, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+EVERYTHING = {
+    "probability": 0.5,
+    "rotation": 30,
+    "scaling": 0.2,
+    "translation": 0.3,
+    "gamma": 0.3,
+    "noise": 0.1,
+    "intensity": 0.1,
+}
 
 
 def a_case(shape=(20, 18, 12), seed=0):
@@ -40,7 +48,7 @@ def crops_of(case, patch, mirror=(), **changes):
 def test_crops_are_what_scipy_samples_at_their_place(patch):
     case = a_case()
     before = case["image"].clone()
-    for draw, crop in crops_of(case, patch, (0, 1), probability=0.5, rotation=30, scaling=0.2, intensity=0.2):
+    for draw, crop in crops_of(case, patch, (0, 1), **EVERYTHING | {"gamma": 0, "noise": 0}):
         matrix = np.c_[np.eye(3), draw.corner] if draw.matrix is None else draw.matrix
         options = {"output_shape": patch, "mode": "grid-constant"}
         for channel, found in enumerate(crop.image.numpy()):
@@ -50,6 +58,13 @@ def test_crops_are_what_scipy_samples_at_their_place(patch):
         label = ndimage.affine_transform(case["label"][0].numpy(), matrix, order=0, **options)
         assert np.mean(crop.label[0].numpy() == np.flip(label, draw.mirrored)) > 0.995
     assert case["image"].equal(before)
+
+
+def test_a_crop_of_a_whole_slice_is_shifted_within_that_slice():
+    crops = crops_of(a_case(), (20, 18, 1), probability=1, translation=0.25)
+    shifts = np.array([draw.matrix[:3, 3] - draw.corner for draw, _ in crops])
+    assert np.abs(shifts).max(axis=0) == pytest.approx([5, 4.5, 0], abs=1.5)
+    assert not shifts[:, 2].any()
 
 
 def test_gamma_is_that_of_monai():

@@ -1,5 +1,7 @@
 """Pretrained weights, and training a part of a network."""
 
+import itertools
+
 import numpy as np
 import pytest
 from tests.unit.imaging.segmentation.factories import two_organs, write_dataset
@@ -92,6 +94,18 @@ def test_a_linear_head_trains_privately_and_loads_from_its_bundle(tmp_path):
     before, after = read_tensors(first), read_tensors(tmp_path / "s/1.safetensors")
     assert sum(after[name].size for name in before if not np.array_equal(before[name], after[name])) == 2 * 449
     assert load_network(describe(plan, None).plan(), tmp_path / "s/1.safetensors").linear
+
+
+def test_the_statistics_of_a_pretrained_encoder_change_only_in_the_first_rounds(published, tmp_path):
+    plan = resnet_plan(pretrained=RESNET_18.name, localSteps=1)
+    first = agent.create_model(plan, tmp_path)
+    tasks = [{"evaluates": False, "round": number, "rounds": 10} for number in (3, 4)]
+
+    agent.run(plan, write_dataset(tmp_path / "data", two_organs()), first, tmp_path / "s", tasks)
+
+    models = [read_tensors(path) for path in (first, tmp_path / "s/1.safetensors", tmp_path / "s/2.safetensors")]
+    for name, changes in (("encoder.bn1.running_mean", [True, False]), ("encoder.bn1.weight", [True, True])):
+        assert [not np.array_equal(old[name], new[name]) for old, new in itertools.pairwise(models)] == changes
 
 
 def test_differential_privacy_refuses_an_encoder_that_would_learn_statistics(tmp_path):
