@@ -1,4 +1,4 @@
-"""Draw the README's picture: `python -m bench.picture TEST-SET PREDICTIONS FILE.svg`.
+"""Draw a picture for the manual: `python -m bench.picture TEST-SET PREDICTIONS FILE.svg`.
 
 It shows outlines only, so that the repository contains no scan.
 """
@@ -12,34 +12,43 @@ import matplotlib
 import nibabel
 import numpy as np
 from matplotlib.figure import Figure
+from PIL import Image
 
-from bench.accuracy import files_of, mean_dice
 from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.segmentation import scores
 
 COLOURS = ("#e69f00", "#56b4e9")
+RANKS = {"worst": 0, "lower quartile": 0.25, "median": 0.5, "upper quartile": 0.75, "best": 1}
 
 
 def draw(tests: Path, predictions: Path, out: Path) -> None:
-    """Draw the worst, the median and the best case, each in the sagittal slice with the most labelled voxels."""
-    cases = sorted(map(files_of, find_cases(tests).cases), key=lambda case: mean_dice([case], predictions))
-    shown = {"worst": cases[0], "median": cases[len(cases) // 2], "best": cases[-1]}
-    figure = Figure(figsize=(8, 2.2), layout="constrained")
-    for axes, (rank, case) in zip(figure.subplots(1, len(shown)), shown.items(), strict=True):
-        truth = read(case["label"])
-        found = read(predictions / f"{case['name']}.nii.gz")
+    """Draw the worst case, the quartiles and the best; a volume in the sagittal slice with the most labelled voxels."""
+    labels = [case.label.path for case in find_cases(tests).cases]
+    cases = sorted(((read(path), read(predictions / path.name)) for path in labels), key=lambda case: dice(*case))
+    figure = Figure(figsize=(9, 2.1), layout="constrained")
+    for axes, (rank, share) in zip(figure.subplots(1, len(RANKS)), RANKS.items(), strict=True):
+        truth, found = cases[round(share * (len(cases) - 1))]
         level = int(np.argmax((truth > 0).sum(axis=(1, 2))))
         for value, colour in enumerate(COLOURS, start=1):
-            axes.contourf(value == found[level].T, [0.5, 1.5], colors=colour)
-            axes.contour(value == truth[level].T, [0.5], colors="black", linewidths=1, zorder=3)
-        axes.set_title(f"{rank} of {len(cases)}: Dice {mean_dice([case], predictions):.2f}", fontsize=11)
-        axes.set_aspect("equal", adjustable="datalim")
-        axes.set_axis_off()
-    figure.supxlabel("Colour: predicted anterior and posterior hippocampus. Line: the data set's labels.", fontsize=10)
+            if value in found[level]:
+                axes.contourf(value == found[level].T, [0.5, 1.5], colors=colour)
+            if value in truth[level]:
+                axes.contour(value == truth[level].T, [0.5], colors="black", linewidths=1, zorder=3)
+        axes.set_title(f"{rank}: Dice {dice(truth, found):.2f}", fontsize=10)
+        axes.set(aspect="equal", xticks=[], yticks=[])
+    figure.supxlabel(f"Of {len(cases)} test cases. Colour: predicted. Line: the data set's labels.", fontsize=10)
     with matplotlib.rc_context({"svg.fonttype": "none", "svg.hashsalt": "fedward"}):
-        figure.savefig(out, metadata={"Date": None, "Creator": None})
+        figure.savefig(out, metadata={"Date": None, "Creator": None} if out.suffix == ".svg" else None)
 
 
-def read(path: str | Path) -> np.ndarray:
+def dice(truth: np.ndarray, found: np.ndarray) -> float:
+    return float(np.mean([scores.dice(truth == value, found == value) for value in np.unique(truth[truth > 0])]))
+
+
+def read(path: Path) -> np.ndarray:
+    """Return a volume on RAS axes, or a picture as a volume of one sagittal slice."""
+    if path.suffix == ".png":
+        return np.array(Image.open(path))[::-1].T[None]
     return nibabel.as_closest_canonical(nibabel.load(path)).get_fdata()
 
 

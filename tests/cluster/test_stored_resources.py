@@ -1,6 +1,7 @@
 """Resources that an API server stored under the definitions of an earlier release."""
 
 import json
+from contextlib import contextmanager
 
 import pytest
 from hack.federation.commands import kubectl_of, run_kubectl
@@ -32,36 +33,42 @@ OLD_FIELDS = {
     "export": {"metrics": ["gpuUtilisation", "casesPerSecond"]},
 }
 OLD_POLICY = resource("SitePolicy", "north", "default", POLICY | OLD_FIELDS)
+TODAYS_JOB = changed(AUTOMATIC, {"metadata.name": "new", "spec.training.augmentation.translation": 0.1})
+TODAYS_POLICY = resource("SitePolicy", "new", "default", POLICY | {"cpuFallback": True})
 PART = changed(SITE_JOB, {"spec.resources.gpu.count": 1})
 
 
-@pytest.fixture(scope="module")
-def run(tmp_path_factory):
-    """kubectl for an API server with a policy and a SiteJob of 91788e6, a job of 6f818f8, and today's definitions."""
+@contextmanager
+def upgraded(folder, definitions, documents):
+    """Yield kubectl for an API server that stored documents under earlier definitions, and now has today's."""
     if binaries() is None:
         pytest.skip(MISSING)
-    first = releases.unpacked("91788e6") / "operator/crds"
-    second = releases.unpacked("6f818f8") / "charts/common/files/crds"
-    plane = ControlPlane(binaries(), tmp_path_factory.mktemp("upgraded"))
+    plane = ControlPlane(binaries(), folder)
     try:
         plane.start()
         run = kubectl_of(plane)
-        for file in (first / "sitepolicies.yaml", first / "sitejobs.yaml", second / "federatedjobs.yaml"):
+        for file in definitions:
             run(["apply", "--server-side", "-f", str(file)])
         run(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
-        for document in (OLD_POLICY, PART, JOB):
+        for document in documents:
             run(["apply", "-f", "-"], json.dumps(document))
         run(["apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds")])
-        new = {
-            "apiVersion": "v1",
-            "kind": "List",
-            "items": [AUTOMATIC, changed(OLD_POLICY, {"spec.cpuFallback": True})],
-        }
+        new = {"apiVersion": "v1", "kind": "List", "items": [TODAYS_JOB, TODAYS_POLICY]}
         trial = ("apply", "--dry-run=server", "-f", "-")
         wait_until("today's definitions", lambda: run_kubectl(plane, *trial, manifest=json.dumps(new)).returncode == 0)
         yield run
     finally:
         plane.stop()
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory):
+    """kubectl for an API server with a policy and a SiteJob of 91788e6, a job of 6f818f8, and today's definitions."""
+    first = releases.unpacked("91788e6") / "operator/crds"
+    second = releases.unpacked("6f818f8") / "charts/common/files/crds"
+    definitions = (first / "sitepolicies.yaml", first / "sitejobs.yaml", second / "federatedjobs.yaml")
+    with upgraded(tmp_path_factory.mktemp("upgraded"), definitions, (OLD_POLICY, PART, JOB)) as run:
+        yield run
 
 
 def write_status(run, kind, name, **status):
@@ -109,3 +116,20 @@ def test_setting_a_default_changes_an_automatic_job(run):
     assert "aggregation" not in write_status(run, "fjob", "automatic", planDigest="a" * 64)
     with pytest.raises(ClusterError, match="immutable"):
         run(["apply", "-f", "-"], json.dumps(changed(AUTOMATIC, {"spec.training.batchSize": 1})))
+
+
+def test_resources_of_version_0_2_keep_every_field_and_can_be_applied_again(tmp_path):
+    training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}
+    job = changed(AUTOMATIC, {"spec.training": training, "spec.resources.gpu.count": 1})
+    policy = resource("SitePolicy", "north", "default", POLICY | {"privacy": {"minCases": 5}, "keepModels": 3})
+    definitions = [releases.unpacked(releases.VERSIONS["0.2.0"]) / "charts/common/files/crds"]
+
+    with upgraded(tmp_path, definitions, (job, policy, PART)) as run:
+        assert write_status(run, "fjob", "automatic", planDigest="a" * 64)["training"].items() >= training.items()
+        stored = SitePolicySpec.model_validate(write_status(run, "spol", "north", running=1))
+        assert (stored.privacy.min_cases, stored.keep_models) == (5, 3)
+        for command in (["apply"], ["replace"]):
+            for document in (job, policy, PART):
+                run([*command, "-f", "-"], json.dumps(document))
+        with pytest.raises(ClusterError, match="immutable"):
+            run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.training.augmentation.translation": 0.1})))

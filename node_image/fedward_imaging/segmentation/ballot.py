@@ -6,6 +6,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.components import largest_component
+from fedward_imaging.segmentation.scores import dice
 from fedward_protocol.plan import Plan
 
 _VOTE = 0.1
@@ -21,7 +22,7 @@ class Ballot:
 
     def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
         """Compare one region of a case with and without the rule, within the voxels whose truth is known."""
-        self.gains[region] += _dice(truth, largest_component(found) & known) - _dice(truth, found & known)
+        self.gains[region] += dice(truth, largest_component(found) & known) - dice(truth, found & known)
 
     def votes(self) -> list[float]:
         """Return the site's vote on each region; it abstains where the rule changes nothing.
@@ -31,7 +32,3 @@ class Ballot:
         if self._patients < 2:
             return [0.0] * len(self.gains)
         return [_VOTE * float(np.sign(gain)) for gain in self.gains.values()]
-
-
-def _dice(truth: NDArray[np.bool_], found: NDArray[np.bool_]) -> float:
-    return 2 * int((truth & found).sum()) / max(1, int(truth.sum() + found.sum()))
