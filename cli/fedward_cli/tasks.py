@@ -39,6 +39,8 @@ class TaskCommands:
     Attributes:
         settings: returns the main settings that were configured automatically.
         labels: returns what a hospital's labels are used for, given a function that lists names.
+        cautions: returns what a hospital should know before it approves, beyond the risks of any update.
+        unused_training: returns the fields of `training` that have no effect, and are therefore not shown.
         note_data: stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
         describe: returns the task's part of the result, given the hub's thresholds.
         write_bundle: writes the delivered model in the form in which it is passed on.
@@ -48,6 +50,8 @@ class TaskCommands:
 
     settings: Callable[[Plan], str]
     labels: Callable[[Plan, Callable[[list[str]], str]], str]
+    cautions: Callable[[Plan], list[str]]
+    unused_training: Callable[[Plan], set[str]]
     note_data: Callable[[Path, Plan, Iterable[Path]], None]
     describe: Callable[[Plan, Thresholds], TaskRecords]
     write_bundle: Callable[[Folder, Plan, Thresholds], None]
@@ -119,6 +123,16 @@ def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
     return f"Classes: {listed([classifier.show_target(target) for target in plan.data.targets or ()])}"
 
 
+def _classification_cautions(plan: Plan) -> list[str]:
+    if not plan.training.penalties:
+        return []
+    whose = "in the study" if plan.aggregation.is_secure else "at your site"
+    return [
+        f"The updates show the mean image features of each class. If a class has very few patients {whose}, these "
+        "describe single images, whatever privacy.minCases is."
+    ]
+
+
 def _describe_classification(plan: Plan, thresholds: Thresholds) -> TaskRecords:
     targets = plan.data.targets or ()
     classes = classifier.classes_of(plan.data)
@@ -153,6 +167,8 @@ _ROWS: Mapping[TaskName, TaskCommands] = {
     "segmentation": TaskCommands(
         settings=_segmentation_settings,
         labels=_outlines,
+        cautions=lambda _: [],
+        unused_training=lambda _: set(),
         note_data=_note_label_values,
         describe=_describe_segmentation,
         write_bundle=_write_segmentation,
@@ -162,6 +178,8 @@ _ROWS: Mapping[TaskName, TaskCommands] = {
     "classification": TaskCommands(
         settings=_classification_settings,
         labels=_classes,
+        cautions=_classification_cautions,
+        unused_training=lambda plan: classifier.unused_training(plan.model, plan.training),
         note_data=lambda *_: None,
         describe=_describe_classification,
         write_bundle=_write_classifier,

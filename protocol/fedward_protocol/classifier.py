@@ -117,6 +117,14 @@ def show_target(target: Target) -> str:
     return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if len(others) == 1 else ''}"
 
 
+def unused_training(model: Model, training: Training) -> set[str]:
+    """Return the fields of `training` that have no effect on this classifier, although each has a default."""
+    if not architecture_of(model).is_frozen:
+        return {"loss"}
+    of_steps = {"local_epochs", "batch_size", "amp", "cpu_amp", "cache_rate", "proximal", "warmup_steps", "mirror"}
+    return {"loss", *of_steps} if training.differential_privacy else {"loss", "optimizer", *of_steps}
+
+
 def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:
     """Yield each field of a classification job that cannot be followed, and what to do about it."""
     yield from _target_conflicts(data)

@@ -18,6 +18,7 @@ from fedward_cli.jobs.portability import file_notes
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
+from fedward_cli.tasks import commands_of
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
@@ -46,7 +47,10 @@ def plan_document(job: JobFile) -> str:
         return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
     model = None if _missing_packages(job) else create_first_model(plan, job.path)
-    exclude = _NOT_FOR_BUNDLES if plan.model.bundle else None
+    commands = commands_of(plan)
+    exclude = (
+        _NOT_FOR_BUNDLES if plan.model.bundle else {"training": commands.unused_training(plan)} if commands else None
+    )
     shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True, exclude=exclude)
     for source in ("script", "bundle"):
         if source in shown["model"]:

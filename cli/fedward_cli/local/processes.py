@@ -156,6 +156,8 @@ def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) 
 
 def preloaded(plan: Plan) -> list[str]:
     """Return the slow modules that a plan's training program imports."""
+    if plan.model.is_built_in:
+        return [plan.model.program_module, _OF_OPTIMISERS]
     if plan.model.script is None:
         return [plan.model.program_module, "monai", _OF_OPTIMISERS]
     imported = re.compile(r"^\s*(?:import|from) (\w+)", re.MULTILINE)

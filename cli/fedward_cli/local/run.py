@@ -42,10 +42,10 @@ from fedward_cli.results import (
 )
 from fedward_cli.runs import unchanged
 from fedward_cli.runs.folder import Attempt, Folder, begin, locked
-from fedward_cli.runs.label_values import write_label_values
 from fedward_cli.runs.observe import History, observe
 from fedward_cli.runs.outcome import Ending, deliver, result_of
 from fedward_cli.runs.progress import of_status
+from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
@@ -128,7 +128,8 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
         say(f"warning: {finding}")
     write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
-    write_label_values(folder.out, plan.data, map(job.data_folder, largest_first))
+    if commands := commands_of(plan):
+        commands.note_data(folder.out, plan, map(job.data_folder, largest_first))
 
 
 def _completed_before(folder: Folder) -> Result | None:
@@ -204,9 +205,8 @@ class _Run:
         again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
         names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
         say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(names)}")
-        if self.job.configuration and plan.model.network:
-            patch = " × ".join(map(str, plan.training.patch))
-            chosen = f"{plan.model.network.name}, patch {patch}, batch {plan.training.batch_size}"
+        if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
+            chosen = f"{plan.model.network.name}, {commands.settings(plan)}"
             say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
             say(f"warning: {warning}")

@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from pydantic.alias_generators import to_camel
+
 from fedward_cli.errors import InputError
 from fedward_cli.report import data, wording
 from fedward_cli.report.rendering import render
@@ -13,6 +15,7 @@ from fedward_cli.report.scoreboard import SplitScores, cautions, limits
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.runs.folder import Folder, plan_fields
+from fedward_cli.tasks import commands_of
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file
 from fedward_protocol.pretrained import PRETRAINED
@@ -88,11 +91,14 @@ def _method_notes(out: Path) -> Iterator[str]:
 
 
 def read_settings(out: Path) -> dict[str, str]:
-    """Return the plan's fields that are set, as text; none if the folder came without its private `run/`."""
+    """Return the plan's fields that have an effect, as text; none if the folder came without its private `run/`."""
     try:
-        fields = plan_fields(Folder(out).read_plan())
+        plan = Folder(out).read_plan()
     except (OSError, InputError):
         return {}
+    commands = commands_of(plan)
+    unused = tuple(f"training.{to_camel(name)}" for name in commands.unused_training(plan)) if commands else ()
+    fields = {name: value for name, value in plan_fields(plan).items() if not name.startswith(unused)}
     return {
         name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         for name, value in fields.items()

@@ -21,6 +21,8 @@ from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
 
+WEIGHTS = "models/model.safetensors"
+
 
 def write_monai_bundle(folder: Folder, plan: Plan) -> None:
     """Write the bundle of a segmentation, or return a job's own one with its weights."""
@@ -56,7 +58,7 @@ def write_files(folder: Path, files: Mapping[str, str]) -> None:
 
 def _cleared_weights(folder: Folder) -> Path:
     """Return the path of the bundle's weights, without the files of an earlier model."""
-    path = folder.bundle / "models" / "model.safetensors"
+    path = folder.bundle / WEIGHTS
     path.parent.mkdir(exist_ok=True)
     path.unlink(missing_ok=True)
     path.with_suffix(".pt").unlink(missing_ok=True)

@@ -27,7 +27,7 @@ from fedward_cli.results.metrics import overall_metrics, overall_score
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
 from fedward_cli.runs import unchanged
-from fedward_cli.runs.bundles import write_files, write_monai_bundle
+from fedward_cli.runs.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_cli.runs.observe import History
@@ -204,7 +204,8 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
         commands.write_bundle(folder, plan, status.thresholds)
     else:
         write_monai_bundle(folder, plan)
-    return sum(prod(spec.shape) for spec in Layout.read(folder.model).specs)
+    whole = folder.model if plan.model.script else folder.bundle / WEIGHTS
+    return sum(prod(spec.shape) for spec in Layout.read(whole).specs)
 
 
 def write_ended_job(

@@ -81,7 +81,7 @@ def _scores(allowance: Allowance, split: str, times: int, groups: str) -> Iterat
         parts["metrics"] = f"up to {allowance.most_metrics} means"
     if allowance.most_metrics and allowance.has_moments:
         parts["moments"] = "sums for confidence intervals"
-    # The built-in task sends none, but the gateway would let them pass.
+    # Segmentation sends none, but the gateway would let them pass.
     if allowance.most_classes:
         parts["histograms"] = "of a classifier, histograms"
     if parts:

@@ -235,6 +235,7 @@ def _warnings_about_updates(subject: Subject, allowance: Allowance) -> Iterator[
     if not protects_patients and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
         seen = "The sum of the updates" if allowance.is_masked else "An update"
         yield f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images."
+        yield from commands.cautions(plan) if (commands := commands_of(plan)) else ()
     if shared_noise.settings_of(plan):
         yield (
             f"Your site adds 1/{shared_noise.noise_parts(plan)} of the noise's variance. Your patients rely on the "

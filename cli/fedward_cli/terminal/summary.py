@@ -33,6 +33,10 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     yield from cautions(board)
     if result.metric and result.model and result.model.round < result.rounds_done:
         yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
+    yield from _files(result, folder)
+
+
+def _files(result: Result, folder: Path) -> Iterator[str]:
     yield f"model:  {folder / 'model.safetensors'}"
     yield f"report: {folder / 'report.html'}"
     if (folder / MODEL_CARD).exists():
@@ -41,6 +45,8 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     run = Folder(folder)
     if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
         yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
+    if result.classification:
+        yield f"bundle: {run.bundle}, the whole model to pass on"
     if result.is_built_in:
         out = "labels" if result.segmentation else "results"
         yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"

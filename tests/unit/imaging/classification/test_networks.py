@@ -26,7 +26,7 @@ def test_the_backbone_computes_what_the_published_model_does():
 
     features = backbone.describe(torch.from_numpy(picture))[0]
 
-    from_transformers = [0.0]
+    from_transformers = [0.6275, 0.6335, 1.7518, -0.2546, -0.5642, 0.8867]
     assert features[::128].tolist() == pytest.approx(from_transformers, abs=2e-3)
 
 
