@@ -104,5 +104,5 @@ def identifier_in(table: Table, row: Row, column: int) -> str:
     if _ROUNDED.fullmatch(cell):
         detail = f"has a name in line {row.line} that a spreadsheet has rounded to a number such as 1.2E+11"
         raise table.invalid(f"{detail}; format column {column + 1} as text, and fill it again")
-    whole = re.fullmatch(r"(\d+)[.,]0+", cell)
+    whole = re.fullmatch(r"(\d+)[.,]00?", cell)  # 4.000 may be four thousand
     return whole[1] if whole else cell

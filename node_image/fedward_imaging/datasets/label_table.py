@@ -160,9 +160,15 @@ def _layout(table: Table, index: _Index, targets: Sequence[str]) -> _Layout:
 def _case_column(table: Table, index: _Index, patient: int | None, targets: set[int]) -> int:
     """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
 
-    def matches(column: int) -> int:
+    def found(column: int) -> list[set[int]]:
         cells = [columns.identifier_in(table, row, column) for row in table.rows]
-        return sum(bool(index.find(cell, is_patient=column == patient)) for cell in set(cells))
+        return [index.find(cell, is_patient=column == patient) for cell in cells]
+
+    def matches(column: int) -> int:
+        return len(set(map(frozenset, found(column))) - {frozenset()})
+
+    def lies_within_patient(column: int) -> bool:
+        return patient is not None and all(map(set.issubset, found(column), found(patient)))
 
     others = [column for column in range(len(table.columns)) if column not in targets]
     files = [column for column in others if 2 * sum(map(bool, map(ending_of, table.values(column)))) > len(table.rows)]
@@ -171,7 +177,7 @@ def _case_column(table: Table, index: _Index, patient: int | None, targets: set[
     candidates = sorted({*files, *named}, key=lambda column: (column not in files, [*named, column].index(column)))
     if not candidates:
         candidates = [column for column in others if table.columns[column] and 2 * matches(column) > len(table.rows)]
-        if len(candidates) > 1 and patient in candidates:
+        if patient in candidates and any(lies_within_patient(column) for column in candidates if column != patient):
             candidates.remove(patient)
         if len(candidates) > 1:
             detail = f"has several columns in line {table.header.line} that could name the scans"

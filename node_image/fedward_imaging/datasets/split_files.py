@@ -15,6 +15,7 @@ from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Des
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
+from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -30,7 +31,7 @@ _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 def side_named(name: str) -> str | None:
     """Return the side that a cell or a folder is named after, such as "Train" or "val"."""
-    return (_TABLE_SIDES | _LIST_SIDES).get(name.lower())
+    return (_TABLE_SIDES | _LIST_SIDES).get(caseless(name))
 
 
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
+import unicodedata
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -130,4 +131,4 @@ def _rows(path: Path, text: str, delimiter: str, first_line: int) -> list[Row]:
 
 
 def _row(line: int, cells: Sequence[str]) -> Row:
-    return Row(line, tuple(map(plain_cell, cells)))
+    return Row(line, tuple(plain_cell(unicodedata.normalize("NFC", cell)) for cell in cells))

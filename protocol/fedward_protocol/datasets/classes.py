@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Mapping, Sequence
+from decimal import Decimal
 from functools import lru_cache
 
 MOST_TARGETS = 32
@@ -16,6 +17,12 @@ Wanted = Mapping[str, Sequence[str]]
 """The classes of each target of a job. Without classes, a target has those that the data set has."""
 
 _NUMBER = re.compile(r"(-?)0*(\d+)(?:[.,](\d*?)0*)?")
+_EXPONENT = re.compile(r"-?\d(\.\d+)?e[-+]\d\d", re.IGNORECASE)
+_TRUTH_VALUES = {
+    **dict.fromkeys(("wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda"), "true"),
+    **dict.fromkeys(("falsch", "faux", "falso", "onwaar", "fałsz"), "false"),
+}
+"""A spreadsheet saves them in its own language."""
 _SEPARATOR = re.compile(r"[_\s]+|(?<=[^\W_])-(?=[^\W_])")
 """Any other hyphen is a sign, as in HER2- and -1."""
 
@@ -23,10 +30,12 @@ _SEPARATOR = re.compile(r"[_\s]+|(?<=[^\W_])-(?=[^\W_])")
 def written_class(text: str) -> str:
     """Return a class as it is shown: without surplus spaces, and a number without the zeros that a spreadsheet adds."""
     text = " ".join(unicodedata.normalize("NFC", text).split())
+    if _EXPONENT.fullmatch(text):
+        text = format(Decimal(text), "f")
     if number := _NUMBER.fullmatch(text):
         sign, whole, decimals = number.groups()
         return f"{sign}{whole}.{decimals}" if decimals else f"{sign}{whole}"
-    return text
+    return _TRUTH_VALUES.get(text.lower(), text)
 
 
 @lru_cache(maxsize=4096)

@@ -8,6 +8,8 @@ from tests.unit.imaging.datasets.classified_sites import pictures, table, volume
 from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.examples import load_examples
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.cohort import Changes, Cohort
+from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -69,6 +71,7 @@ def test_a_table_that_a_spreadsheet_saved_reads_like_a_clean_one(root, saved):
         (CLEAN.replace("grade", "stage"), 'no column "grade" in line 1'),
         (CLEAN.replace("img/", "other/"), "names no scan of the folder"),
         ("Nr,Bild,grade\n7,8,1\n8,7,2\n", "several columns in line 1 that could name the scans"),
+        ("id,patient,grade\n7,8,1\n8,7,2\n", "several columns in line 1 that could name the scans"),
         ("image,split,grade\n007,train,1\n008,Müller,2\n", "correct line 3"),
         ("image,grade\n007,\n", "no scan has a class"),
     ],
@@ -106,6 +109,8 @@ def test_a_row_of_a_patient_labels_all_of_the_patients_scans(tmp_path):
         ("1", "01,0", True),
         ("10", "1", False),
         ("1.5", "1,50", True),
+        ("1.000000e+00", "1", True),
+        ("WAHR", "True", True),
         ("-1", "1", False),
         ("HER2-", "HER2", False),
         ("HER2-", "HER2+", False),
@@ -144,6 +149,23 @@ def test_an_opt_out_may_use_the_name_of_the_table_or_of_the_description(root):
     (root / "dataset.json").write_text(json.dumps({"patients": {"010": "Z9"}}))
     (root / "opt-out.txt").write_text("p1\nZ9\n")
     assert everything(load(root, {"grade": ("1", "2")})).keys() == {"011"}
+
+
+def test_a_changed_class_is_changed_data_and_another_spelling_is_not(root, tmp_path_factory, monkeypatch):
+    folder = CohortFolder(tmp_path_factory.mktemp("cohort"))
+    folder.data.write_bytes(bytes(root.resolve()))
+    folder.key.write_bytes(b"k" * 32)
+    monkeypatch.setenv(VARIABLE, str(folder.path))
+
+    def changes(text):
+        load(table(root, text), {"grade": ("1", "2")})
+        return Cohort.parse(folder.found.read_bytes()).changes
+
+    changes(CLEAN)
+    folder.found.rename(folder.fixed)
+    assert changes(CLEAN.replace(",2\n", ",2.0\n").replace(",", ";")) == Changes()
+    assert changes(CLEAN.replace("P1,1", "P1,2")) == Changes(changed_labels=1)
+    assert changes(CLEAN.replace("P1,1", "P1,")) == Changes(missing=1)
 
 
 def test_folders_give_classes_sides_and_patients(tmp_path):
