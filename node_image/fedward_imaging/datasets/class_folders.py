@@ -46,5 +46,5 @@ def with_folder_classes(root: Path, scans: Sequence[Case], target: str) -> list[
     return cases
 
 
-def _folders(root: Path, scan: Case) -> tuple[str, ...]:
-    return Path(os.path.relpath(scan.files[0], root)).parts[:-1] if scan.files else ()
+def _folders(root: Path, scan: Case) -> list[str]:
+    return list(Path(os.path.relpath(scan.files[0], root)).parts[:-1]) if scan.files else []

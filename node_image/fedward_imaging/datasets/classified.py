@@ -31,6 +31,7 @@ from fedward_imaging.datasets.label_table import (
     with_rows,
 )
 from fedward_imaging.datasets.layouts import detect_layout, find_cases
+from fedward_imaging.datasets.masks import without_numbered_masks
 from fedward_imaging.datasets.patients import with_common_patients, with_patients
 from fedward_imaging.datasets.split_files import with_sides
 from fedward_imaging.datasets.tables import Table
@@ -134,7 +135,7 @@ def _find_scans(
     if known and known.format not in LISTED_FORMATS and not any(case.label or case.masks for case in known.cases):
         known = None
     scans = [replace(case, label=None, masks={}) for case in known.cases if case.images] if known else []
-    images = scan_files(root, files)
+    images = without_numbered_masks(scan_files(root, files))
     if known and scans:
         tested = [replace(case, label=None, masks={}, side=TEST) for case in known.test_cases if case.images]
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}

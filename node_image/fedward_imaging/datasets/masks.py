@@ -60,6 +60,18 @@ def is_label_file(path: Path) -> bool:
     return ending_of(path.name) in SEGMENTS or _LABEL_FILE.search(stem_of(path.name)) is not None
 
 
+def without_numbered_masks(images: Sequence[Path]) -> list[Path]:
+    """Leave out files such as CASE_mask_2.png that lie beside their CASE.png."""
+    stems = {stem_of(str(path)) for path in images}
+
+    def is_mask(path: Path) -> bool:
+        unnumbered = stem_of(str(path)).rstrip("0123456789").rstrip("-_. ")
+        word = _LABEL_FILE.search(unnumbered)
+        return word is not None and unnumbered[: word.start()] in stems
+
+    return [path for path in images if not is_mask(path)]
+
+
 def without_previews(images: list[Path]) -> list[Path]:
     """Leave out the pictures among one folder's images if there are volumes too."""
     volumes = [path for path in images if ending_of(path.name) in TIFF or ending_of(path.name) not in PICTURES]

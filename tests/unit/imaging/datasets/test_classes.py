@@ -1,6 +1,9 @@
 """Classes are read from a table or from folders, however people keep them."""
 
+import csv
 import json
+import os
+from pathlib import Path
 
 import pytest
 from tests.unit.imaging.datasets.classified_sites import pictures, table, volumes
@@ -170,7 +173,7 @@ def test_a_changed_class_is_changed_data_and_another_spelling_is_not(root, tmp_p
 
 def test_folders_give_classes_sides_and_patients(tmp_path):
     names = ["train/Benign/P1/a.png", "train/Benign/P2/b.png", "train/malignant/P3/c.png", "val/benign/P4/d.png"]
-    pictures(tmp_path / "archive", [*names, "train/Benign/P1/a_mask.png"])
+    pictures(tmp_path / "archive", [*names, "train/Benign/P1/a_mask.png", "train/Benign/P1/a_mask_1.png"])
     cases = find_classified(tmp_path, {"diagnosis": ("benign", "malignant")}).cases
     assert [(case.name, case.classes["diagnosis"], case.patient, case.side) for case in cases] == [
         ("a", "benign", "P1", "training"),
@@ -210,3 +213,17 @@ def test_numbered_pictures_that_the_table_lists_are_no_channels(tmp_path):
     names = [f"{patient}_{number:04}.png" for patient in "AB" for number in range(2)]
     table(pictures(tmp_path, names), "image,grade\n" + "".join(f"{name},{name[5]}\n" for name in names))
     assert [grade for _, grade in read(tmp_path).values()] == ["0", "1", "0", "1"]
+
+
+@pytest.mark.skipif("FEDWARD_TEST_DATA" not in os.environ, reason="needs FEDWARD_TEST_DATA")
+@pytest.mark.parametrize(
+    ("name", "target", "files"), [("breast-ultrasound/spain", "diagnosis", 1), ("brain-tumour/du", "laterality", 3)]
+)
+def test_real_data_sets_with_masks_are_read_as_they_are(name, target, files):
+    root = Path(os.environ["FEDWARD_TEST_DATA"], name)
+    with (root / "labels.csv").open() as file:
+        rows = list(csv.DictReader(file))
+    expected = {row.get("image") or f"imagesTr/{row['case']}_0000.nii.gz": row[target] or None for row in rows}
+    cases = find_classified(root, {target: ()}).cases
+    assert {str(case.files[0].relative_to(root)): case.classes.get(target) for case in cases} == expected
+    assert {len(case.files) for case in cases} == {files}
