@@ -10,17 +10,8 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator
 
-import numpy as np
-
 from fedward_protocol.plan import Plan, SharedNoise
 from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
-from fedward_protocol.secure_aggregation import SHARED_NOISE_EXPONENT, resolution, weight_cap
-
-_LEAST_STEPS = 4
-"""Rounding steps in a standard deviation of a site's noise. From about two on, the sum of rounded parts cannot be told
-from their sum with independent rounding errors; with coarser steps, rounding would remove the other sites' noise."""
-_MOST_DEVIATIONS = 12
-"""No draw of the noise is larger."""
 
 
 def settings_of(plan: Plan) -> SharedNoise | None:
@@ -62,55 +53,6 @@ def conflicts(plan: Plan) -> Iterator[str]:
         yield "filters could remove a site's part of the shared noise; remove privacy.filters"
     if plan.model.local:
         yield "shared noise does not cover tensors that stay at a site; remove model.local"
-
-
-def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int, largest_weight: float = 0.0) -> float:
-    """Return the standard deviation of the noise that a site adds to its sum over patients.
-
-    The site divides the noisy sum by `patients`, and submits with that number of samples. Its update must be linear in
-    this mean, with factors of about 1 or the learning rate.
-
-    Args:
-        plan: the job.
-        multiplier: the whole noise over `sensitivity`; the same at all sites.
-        sensitivity: the largest L2 norm of one patient's part of the sum.
-        patients: the site's number of training patients.
-        largest_weight: the largest magnitude in the model that the site received.
-
-    Raises:
-        ValueError: the plan has `conflicts`, or the noise would not reach the sum as it is drawn.
-    """
-    if settings_of(plan) is None:
-        return multiplier * sensitivity
-    if conflict := next(conflicts(plan), None):
-        raise ValueError(conflict)
-    part = multiplier * sensitivity / math.sqrt(noise_parts(plan))
-    _check_arithmetic(plan, part, sensitivity, largest_weight)
-    # A site above the cap is scaled down in the sum. Its noise must not be, because it protects the other sites too.
-    return part * max(1.0, patients / weight_cap(plan))
-
-
-def _check_arithmetic(plan: Plan, part: float, sensitivity: float, largest_weight: float) -> None:
-    """Refuse noise that rounding would remove, or that could exceed the range. No patient's data decides this."""
-    cap, rate = weight_cap(plan), plan.training.optimizer.lr
-    largest = max(1.0, rate) * (sensitivity + _MOST_DEVIATIONS * part / cap)
-    if largest > 2**SHARED_NOISE_EXPONENT:
-        raise ValueError(
-            "with shared noise an update could exceed the range of secure aggregation; lower training.optimizer.lr or "
-            "maxGradNorm, or raise training.weightCap"
-        )
-    coarsest = min(1.0, rate) * part / _LEAST_STEPS
-    if resolution(plan, SHARED_NOISE_EXPONENT) * cap > coarsest:
-        raise ValueError(
-            "secure aggregation would round the shared noise away; lower training.weightCap, or raise "
-            "training.optimizer.lr or maxGradNorm"
-        )
-    # The hub chooses the model, and a float32 that is large enough absorbs any noise.
-    if not float(np.spacing(np.float32(largest_weight + largest))) * cap <= coarsest:
-        raise ValueError(
-            f"the model has a weight of {largest_weight:.3g}, beside which the shared noise would be rounded away; "
-            "lower training.optimizer.lr or training.weightCap"
-        )
 
 
 def job_mu(plan: Plan) -> float:

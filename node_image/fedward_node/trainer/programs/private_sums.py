@@ -11,7 +11,8 @@ from fedward_imaging.classification.logistic import Floats
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.gaussian import gaussian_epsilon
-from fedward_protocol.privacy.shared_noise import job_mu, site_noise
+from fedward_protocol.privacy.shared_noise import job_mu
+from fedward_protocol.privacy.site_noise import site_noise
 from fedward_protocol.reasons import Reason, RefusedError
 
 

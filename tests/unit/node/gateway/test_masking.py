@@ -82,7 +82,7 @@ class Round:
         return SimpleNamespace(site=site, attempt=self.attempt, job=self.plan.job)
 
     async def ask(self, site, step, posts=()):
-        ranges = self.ranges.get(site, exponents(TensorFile(self.model))) if step == Step.MASK else ()
+        ranges = self.ranges.get(site, exponents(TensorFile(self.model), self.plan)) if step == Step.MASK else ()
         message = pb.MaskingStep(round=self.round, step=step, posts=dict(posts), exponents=ranges)
         return (await self.sites[site].answer(self.token(site), self.plan, message)).data
 
@@ -96,9 +96,12 @@ class Round:
         shares = await self.ask_all(Step.SHARE_KEYS, sites, keys)
         await self.ask_all(Step.MASK, sites, shares)
 
+    def update_of(self, site):
+        return update_of(site)
+
     def submit(self, site, model=MODEL):
         """Return the site's update, and its masked file with the masked number of cases."""
-        path, update = self.folder / f"{site}.safetensors", update_of(site)
+        path, update = self.folder / f"{site}.safetensors", self.update_of(site)
         write_tensors(path, update)
         header = pb.UpdateHeader(job=JOB, round=self.round, samples=SAMPLES[site], model_digest=model)
         plain = TensorFile(path)

@@ -1,0 +1,65 @@
+"""Estimate before a job starts whether its noise leaves anything to learn."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
+
+MOST_NOISE = 0.5
+"""Of `noise_to_signal`. Above it, the models that were measured on real data lost much of their accuracy."""
+
+
+def noise_to_signal(plan: Plan, parameters: int, patients: Sequence[int]) -> float:
+    """Return the length of the noise in a private job's mean gradient, over the greatest length of that gradient.
+
+    The mean is over all steps and sites. With a `targetEpsilon`, more steps need just as much more noise as they
+    average out, so the result does not depend on them.
+
+    Args:
+        plan: of a built-in task with differential privacy.
+        parameters: that are trained.
+        patients: the training patients of each site.
+    """
+    variance = sum(_mu(plan, count) ** -2 for count in patients) / noise_parts(plan)
+    return math.sqrt(parameters * variance) / sum(patients)
+
+
+def _mu(plan: Plan, patients: int) -> float:
+    """Return about a patient's part in the sum over all steps of a site, over the deviation of its noise."""
+    training, task = plan.training, plan.model.built_in_task
+    assert training.differential_privacy is not None
+    multiplier = training.differential_privacy.noise_multiplier
+    if multiplier is None or (task is not None and task.shares_noise):
+        return job_mu(plan)
+    steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
+    return min(1.0, training.batch_size / patients) * math.sqrt(steps * plan.rounds.count) / multiplier
+
+
+def can_be_estimated(plan: Plan) -> bool:
+    """Return whether a built-in task adds noise for each patient, so that `learning_warning` applies."""
+    return plan.model.is_built_in and plan.training.differential_privacy is not None and plan.rounds.count > 0
+
+
+def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) -> str | None:
+    """Return a warning if a job would spend its ε on a model that hardly learns.
+
+    Args:
+        plan: the job.
+        parameters: that are trained.
+        site_patients: all patients of each site that trains, also those that the job holds out.
+    """
+    share = 1 - plan.data.validation_fraction - (plan.data.test_fraction or 0)
+    patients = [max(1, round(share * count)) for count in site_patients]
+    if not can_be_estimated(plan) or not patients:
+        return None
+    ratio = noise_to_signal(plan, parameters, patients)
+    if ratio <= MOST_NOISE:
+        return None
+    return (
+        f"the model will probably learn little for its ε: with {parameters:,} trained parameters and about "
+        f"{sum(patients):,} training patients, the noise is {ratio:,.1f} times the signal, and should be below "
+        f"{MOST_NOISE:g}; train fewer parameters, or use more patients or less noise"
+    )
