@@ -1,0 +1,82 @@
+"""SiteJob: one site's part in a job. The hub writes its `spec`, the hospital its `status`."""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from fedward_operator.api import deprecated
+from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp
+from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
+from fedward_protocol.job_token import Approval
+from fedward_protocol.plan import Name
+
+LONGEST_PLAN = 1_200_000
+"""Characters; with everything around it a SiteJob stays below what etcd takes (1.5 MiB)."""
+
+
+class JobReference(Resource):
+    """The FederatedJob at the hub."""
+
+    namespace: Name = Field(description="Its namespace at the hub")
+    name: Name = Field(description="Its name")
+    uid: str = Field(min_length=8, max_length=64, description="Its uid at the hub")
+
+
+class AggregatorAddress(Resource):
+    """Address of the job's aggregator."""
+
+    address: str = Field(
+        pattern=r"^[^\s/]{1,253}:[0-9]{1,5}$", max_length=259, description="Host and port to connect to"
+    )
+    server_name: str = Field(min_length=1, max_length=253, description="The name in its certificate")
+
+
+MUTABLE_OF_SITE_JOB = ("suspend", "attempt", "aggregator")
+"""Fields of a SiteJob that the hub may change."""
+
+
+class SiteJobSpec(Resource):
+    """What the hub requests from a site."""
+
+    job: JobReference = Field(description="The FederatedJob")
+    site: Name = Field(description="Name of the site")
+    federation: str = Field(pattern=r"^[a-z0-9.-]{1,253}$", description="The SPIFFE trust domain")
+    attempt: int = Field(ge=1, le=1_000_000, description="Rises each time the job resumes")
+    suspend: bool = Field(False, description="Stop the trainer; it can resume later")
+    aggregator: AggregatorAddress = Field(description="Address that the gateway connects to")
+    plan: str = Field(max_length=LONGEST_PLAN, description="The resolved plan, JSON in its canonical form")
+    plan_digest: Sha256 = Field(description="SHA-256 of the plan")
+    dataset: Name = Field(description="Name of a dataset in the SitePolicy")
+    image: Image | None = Field(None, description="Trainer image; the site's own if left out")
+    resources: Resources = Field(Resources(), description="Resources of the trainer")
+    pod_template: PodTemplate = Field(
+        PodTemplate(node_selector={}),
+        description="Preferences for the trainer's pod; the site's policy takes precedence",
+    )
+    backoff_limit: int = Field(3, ge=0, le=100, description="Restarts of the trainer before it counts as failed")
+
+
+class Requeued(Resource):
+    """A job's move to the end of the hospital's queue, because its trainer did not start."""
+
+    reason: CamelCase = Field(description="State of the trainer at that time")
+    time: Timestamp = Field(description="When it moved")
+    behind: str = Field(max_length=64, description="Release time of the last job that runs before it")
+
+
+class SiteJobStatus(deprecated.SiteJobStatusFields):
+    """The site's decision, and the state of its trainer."""
+
+    observed_generation: int = Field(0, ge=0, description="Generation that this status describes")
+    attempt: int = Field(0, ge=0, description="Attempt that this status describes")
+    state: CamelCase = Field("Pending", description="For example Waiting, Training or Refused")
+    message: Sentence = Field("", description="Explanation")
+    approval_digest: Sha256 | None = Field(None, description="Digest of all that `fedward approve` has to approve")
+    approval: Approval | None = Field(None, description="Who approved it; stays at the hospital")
+    started_at: Timestamp | None = Field(None, description="When this attempt's trainer was created")
+    stalled_since: Timestamp | None = Field(None, description="Since when the job has a slot and no running trainer")
+    queue_position: int | None = Field(None, ge=1, description="Its place among the jobs that wait for a slot")
+    restarts: int | None = Field(None, ge=1, description="Fresh pods for a program that kept failing")
+    retry: str | None = Field(None, max_length=256, description="Last handled value of the annotation fedward.io/retry")
+    requeued: Requeued | None = Field(None, description="Set from a failed start until the trainer runs")
+    conditions: Conditions = ()

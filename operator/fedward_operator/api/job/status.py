@@ -1,0 +1,91 @@
+"""The status of a FederatedJob."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import Field
+
+from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp, keyed_by
+from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, Name
+
+MetricName = Annotated[str, Field(max_length=64)]
+MOST_JOB_METRICS = 2 * MOST_REGIONS + MOST_METRICS
+MOST_CHOICES = 64
+LONGEST_CHOICE = 512
+
+
+class SiteInJob(Resource):
+    """Status of one site."""
+
+    name: Name = Field(description="Name of the site")
+    state: CamelCase = Field(description="For example Pending, Refused, Training or Lost")
+    reason: CamelCase | None = Field(None, description="Machine-readable cause")
+    message: Sentence = Field("", description="Explanation")
+    round: int = Field(0, ge=0, description="Last round of the site")
+    samples: int | None = Field(None, ge=0, description="Number of training cases")
+    metrics: dict[MetricName, float] | None = Field(
+        None,
+        max_length=MOST_METRICS,
+        description="Metrics of the last model that it evaluated; of more than 64, the report has the others",
+    )
+    evaluated_round: int | None = Field(None, ge=0, description="Round of that model")
+
+
+class ModelInStatus(Resource):
+    """A global model."""
+
+    round: int = Field(ge=0, description="Round that produced it")
+    sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
+
+
+class ChoiceInStatus(Resource):
+    """A setting that model.auto chose."""
+
+    field: str = Field(max_length=LONGEST_CHOICE, description="Path in the spec")
+    value: str = Field(max_length=LONGEST_CHOICE, description="Its value; the plan has a long one in full")
+    reason: str = Field(max_length=LONGEST_CHOICE, description="Why it was chosen")
+
+
+class FederatedJobStatus(Resource):
+    """Status of a FederatedJob."""
+
+    observed_generation: int = Field(0, ge=0, description="Generation that this status describes")
+    plan_digest: Sha256 | None = Field(None, description="SHA-256 of the plan; once set, spec is immutable")
+    job_uid: str | None = Field(None, max_length=64, description="Of a restored job: the uid that is in its plan")
+    attempt: int = Field(0, ge=0, description="Rises each time the job resumes")
+    start_time: Timestamp | None = Field(None, description="When the job started or resumed")
+    completion_time: Timestamp | None = Field(None, description="When the job completed or failed")
+    round: int = Field(0, ge=0, description="Current round")
+    rounds: int = Field(0, ge=0, description="Total rounds")
+    progress: str = Field("", max_length=32, description="Current and total rounds: 7/30")
+    participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
+    state: CamelCase = Field("Pending", description="Reason of the condition Running")
+    stalled_since: Timestamp | None = Field(None, description="Since when too few trainers run for the job to advance")
+    queue_position: int | None = Field(
+        None, ge=1, description="Its worst place in the queue of a site, while it waits for a slot"
+    )
+    metrics: dict[MetricName, float] | None = Field(
+        None,
+        max_length=MOST_JOB_METRICS,
+        description="Over the validation cases of all sites, of the last evaluated model",
+    )
+    score: float | None = Field(None, description="Value of evaluation.metric")
+    evaluated_round: int | None = Field(
+        None, ge=0, description="Round of the model that metrics and score are of; 0 is the initial model"
+    )
+    model: ModelInStatus | None = Field(None, description="Best model, or the last one if evaluation.metric is empty")
+    choices: tuple[ChoiceInStatus, ...] | None = Field(
+        None, max_length=MOST_CHOICES, description="What model.auto chose, and why"
+    )
+    sites: tuple[SiteInJob, ...] = Field(
+        (), max_length=256, description="Selected sites", json_schema_extra=keyed_by("name")
+    )
+    conditions: Conditions = ()
+
+
+TAKES_PART = ("Attending", "Training", "Submitted")
+"""States of sites that may still send an update."""
+
+COUNTS = (*TAKES_PART, "Completed")
+"""States of sites that count towards the quorum."""
