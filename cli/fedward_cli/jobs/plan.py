@@ -12,9 +12,11 @@ from pydantic.alias_generators import to_camel
 
 from fedward import tensor_roles
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
@@ -24,6 +26,7 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.plan import Plan, needed_metrics
+from fedward_protocol.privacy.utility import can_be_estimated, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 
@@ -72,11 +75,24 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield from (f"warning: {finding}" for finding in job.site_data.unsolved(job.job.spec.training))
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
         yield f"warning: {warning}"
+    if job.policies and not job.needs_hub and not _missing_packages(job):
+        yield from (f"warning: {each}" for each in learning_warnings(job, job.plan(), job.site_data))
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"
     elif missing := _missing_packages(job):
         yield f"note: the model was not checked: {missing}"
+
+
+def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
+    """Yield a warning if the noise of a private job leaves little to learn; `found` saves reading the data again."""
+    if not can_be_estimated(plan):
+        return
+    statistics = (found or survey_sites(job, lambda _: None)).statistics
+    patients = [each.patients for site, each in statistics.items() if site in plan.training_sites]
+    parameters = create_first_model(plan, job.path).trained_parameters(plan)
+    if warning := learning_warning(plan, parameters, patients):
+        yield warning
 
 
 def _missing_packages(job: JobFile) -> str | None:

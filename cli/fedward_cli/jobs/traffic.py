@@ -15,7 +15,7 @@ from fedward_protocol.encodings.packed import BLOCK, precision_of, record_nbytes
 from fedward_protocol.encodings.patches import MOST_CHANGED, is_rounded
 from fedward_protocol.encodings.updates import frozen_tensors, unshared_tensors
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Percentile, Plan, SparseVector
-from fedward_protocol.tensors import Layout, blocks
+from fedward_protocol.tensors import STATISTICS, Layout, blocks
 
 Shares = dict[str, float]
 """The share of each tensor's values that is not zero; tensors of zeros are left out."""
@@ -39,6 +39,12 @@ class FirstModel:
         names = json.loads(roles.read_text()) if roles.exists() else {}
         frozen, tied = (frozenset(names.get(role, ())) for role in ("frozen", "tied"))
         return cls(Layout.read(model), frozen, tied, tuple(names.get("leftOut", ())))
+
+    def trained_parameters(self, plan: Plan) -> int:
+        """Return the number of values that training changes by their gradients."""
+        fixed = self.frozen | self.tied
+        specs = (spec for spec in self.layout.specs if spec.name not in fixed and not spec.name.endswith(STATISTICS))
+        return sum(spec.size for spec in specs if plan.model.may_change(spec.name))
 
 
 def traffic(plan: Plan, model: FirstModel, required: Mapping[str, Sequence[Filter]]) -> dict[str, str]:

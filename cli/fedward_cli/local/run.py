@@ -21,6 +21,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_warning
+from fedward_cli.jobs.plan import learning_warnings
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
@@ -126,6 +127,8 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     findings = found.unsolved(plan.training)
     for finding in findings:
         say(f"warning: {finding}")
+    for warning in learning_warnings(job, plan, found):
+        say(f"warning: {warning}")
     write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)
     if commands := commands_of(plan):

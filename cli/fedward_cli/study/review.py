@@ -15,6 +15,7 @@ from fedward_node.gateway.disclosure import Allowance
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import GaussianNoise, Plan, Study
 from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.utility import learning_warning
 
 Row = tuple[str, str]
 
@@ -241,6 +242,11 @@ def _warnings_about_updates(subject: Subject, allowance: Allowance) -> Iterator[
             f"Your site adds 1/{shared_noise.noise_parts(plan)} of the noise's variance. Your patients rely on the "
             "other sites for the rest: check that they are real, independent hospitals."
         )
+    patients = subject.inspected.patients if subject.inspected else None
+    if patients and subject.parameters:
+        warning = learning_warning(plan, subject.parameters, [patients] * len(plan.training_sites))
+        if warning:
+            yield f"If the other sites have as many patients as yours, {warning}."
     if problem := _budget_problem(subject, epsilon):
         yield problem
     if len(plan.training_sites) == 2:

@@ -41,6 +41,7 @@ class Subject:
         spent: of the data set's privacy budgets; None if that is not known.
         approved_before: the other jobs on this data set that the hospital has approved.
         traffic: as in `fedward plan`; empty if the model's size is not known.
+        parameters: that the job trains; None if the model's size is not known.
     """
 
     plan: Plan
@@ -55,6 +56,7 @@ class Subject:
     spent: gateway.Spent | None = None
     approved_before: tuple[SiteJobSpec, ...] = ()
     traffic: tuple[tuple[str, str], ...] = ()
+    parameters: int | None = None
 
 
 def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
@@ -129,7 +131,8 @@ def _measured(subject: Subject, source: ModelSource, job: JobFile | None) -> Sub
     except InputError:
         return subject
     required = {subject.site: subject.policy.privacy.required_filters} if subject.policy else {}
-    return replace(subject, traffic=tuple(traffic(plan, model, required).items()))
+    sizes = tuple(traffic(plan, model, required).items())
+    return replace(subject, traffic=sizes, parameters=model.trained_parameters(plan))
 
 
 def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str:

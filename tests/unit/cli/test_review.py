@@ -15,7 +15,8 @@ from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_node.gateway.audit import AuditLog
 from fedward_operator.api.job import Resources
-from fedward_protocol.plan import Evaluation, Model, Rounds, Script, Study, Training
+from fedward_operator.api.policy import InspectedDataset
+from fedward_protocol.plan import DifferentialPrivacy, Evaluation, Model, Rounds, Script, SharedNoise, Study, Training
 
 MARKUP = '<script>alert(1)</script><img src=x onerror="alert(2)">\x1b[2J\u202e'
 NOISE = {"name": "gaussianNoise", "maxNorm": 1, "multiplier": 10}
@@ -65,6 +66,24 @@ def test_the_job_and_the_policy_together_protect_what_leaves():
     assert dict(found.facts)["Privacy loss"].startswith("ε = 4.87 ")
     assert "3 of your budget of 8 is left" in dict(found.facts)["Privacy loss"]
     assert any("budget may be spent" in each for each in found.warnings)
+
+
+@pytest.mark.parametrize(("parameters", "is_warned"), [(350_000, True), (900, False)])
+def test_a_private_job_that_cannot_learn_gets_a_warning(parameters, is_warned):
+    plan = plan_for(training=Training(differential_privacy=DifferentialPrivacy(target_epsilon=8)))
+    inspected = InspectedDataset.model_construct(name="brats", complete=200, patients=200, inspected_at=None)
+    found = review(subject(plan, inspected=inspected, parameters=parameters))
+    assert any("learn little" in each for each in found.warnings) == is_warned
+
+
+def test_with_shared_noise_the_hospital_reads_the_epsilon_of_its_own_part():
+    private = DifferentialPrivacy(target_epsilon=3, shared_noise=SharedNoise())
+    rounds = Rounds(count=30, quorum=13, deadline_s=60, grace_s=1)
+    sites = ("north", *(f"site-{number}" for number in range(12)))
+    found = review(subject(plan_for(sites=sites, rounds=rounds, training=Training(differential_privacy=private))))
+    # As in the table of docs/privacy.md.
+    assert "at most one other site colludes with the hub; if all do, ε = 13.1" in dict(found.facts)["Privacy loss"]
+    assert any("adds 1/12 of the noise" in each for each in found.warnings)
 
 
 def test_an_external_site_is_told_that_no_update_leaves():
