@@ -52,6 +52,8 @@ def delivery_job(job: Object, plan: Plan, site: str) -> Object:
     if plan.model.network is not None:
         model["network"] = _fields(plan.model.network)
     evaluation = plan.evaluation.model_copy(update={"external_sites": None, "train_alone": None})
+    training = _fields(plan.training)
+    training.get("differentialPrivacy", {}).pop("sharedNoise", None)  # it needs several sites, and nothing is trained
     return {
         "apiVersion": job["apiVersion"],
         "kind": job["kind"],
@@ -61,7 +63,7 @@ def delivery_job(job: Object, plan: Plan, site: str) -> Object:
             "sites": {"names": [site]},
             "rounds": {"count": 0},
             "data": _fields(plan.data),
-            "training": _fields(plan.training),
+            "training": training,
             "evaluation": _fields(evaluation),
             **{field: spec[field] for field in _COPIED if field in spec},
         },
