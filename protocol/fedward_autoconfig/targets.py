@@ -25,23 +25,24 @@ def choose_classes(draft: Draft, pool: Pool) -> None:
     reasons = []
     for target in targets:
         if target.get("classes") is None:
-            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], pool))
+            target["classes"] = classes = _ordered(_classes_at_sites(target["name"], draft, pool))
             positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
             reasons.append(f"{target['name']}: the classes of all sites{positive}")
     if reasons:
         draft.choices.append(Choice("data.targets", targets, "; ".join(reasons)))
 
 
-def _classes_at_sites(name: str, pool: Pool) -> list[str]:
+def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
     """Return each class in the spelling of the largest site that has it."""
     found: dict[str, str] = {}
     for site, statistics in pool.sites.items():
         target = statistics.target(name)
         if target is None:
             shared = show_names(each.name for each in statistics.targets)
+            older = ". A site before version 0.3 must be upgraded first" if draft.has_sites_of_0_2 else ""
             raise ConfigurationError(
                 f'the statistics of {site} have no target {name} (they have: {shared}); list it under "targets" in '
-                "dataset.json there, or give its classes in data.targets"
+                f"dataset.json there, or give its classes in data.targets{older}"
             )
         for each in target.classes:
             found.setdefault(class_name(each.name), each.name)

@@ -7,7 +7,9 @@ import pytest
 from tests import releases
 from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
 
-from fedward_operator.api.job import FederatedJob
+from fedward_cli.study.review import review
+from fedward_cli.study.subject import Subject
+from fedward_operator.api.job import FederatedJob, Resources
 from fedward_operator.hub.planning import UnresolvableError, configured, resolve
 from fedward_protocol.classifier import architecture_of, scored_classes
 from fedward_protocol.plan import Target
@@ -147,6 +149,13 @@ def test_a_network_for_segmentation_refuses_the_classifiers_weights():
 
     with pytest.raises(UnresolvableError, match="facebook/dinov2-small fits only DINOv2, and not ResNetUNet"):
         plan_for(site((128, 128)), data={"targets": None}, model=model)
+
+
+def test_a_hospitals_review_names_the_classes_and_what_a_linear_head_reveals():
+    found = review(Subject(plan_for(hospital()), "north", None, None, Resources(), "waits for your approval"))
+
+    assert "Classes: diagnosis: benign or malignant (positive)" in " ".join(dict(found.facts).values())
+    assert any("mean image features of each class" in each for each in found.warnings)
 
 
 def test_a_site_of_0_2_asks_for_an_upgrade():
