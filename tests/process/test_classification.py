@@ -14,6 +14,8 @@ from tests import releases
 from tests.unit.cli.trained_models import predict
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
+from fedward_cli.jobs.new_job import site_documents
+from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.results import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
 
@@ -28,7 +30,20 @@ def fedward(*arguments):
 
 def rows_of(table):
     with table.open(encoding="utf-8-sig", newline="") as file:
-        return {row["case"]: row for row in csv.DictReader(file)}
+        return {row["case"].lstrip("'" if table.name == "cases.csv" else ""): row for row in csv.DictReader(file)}
+
+
+def write_job(folder):
+    """Write an automatic job whose sites keep its model, which those of `--site` do not."""
+    names = ["north", "south", "west"]
+    documents = list(site_documents({name: folder / name for name in names}, "lesions"))
+    for policy in documents[1::2]:
+        policy["spec"]["keepModels"] = 1
+    spec = {"model": {"auto": {}}, "data": {"dataset": "lesions"}, "sites": {"names": names}}
+    spec["evaluation"] = {"externalSites": ["west"]}
+    job = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "classification"}}
+    (folder / "job.yaml").write_text(dump_all([job | {"spec": spec}, *documents]))
+    return folder / "job.yaml"
 
 
 @pytest.fixture(scope="module")
@@ -41,8 +56,7 @@ def study(tmp_path_factory):
     truth = write_pictures(folder / "west", 200, 24)
     out = folder / "run"
     printed = fedward(
-        *("run", f"--site=north={folder / 'north'}", f"--site=south={folder / 'south'}", "--out", out),
-        *(f"--external-site=west={folder / 'west'}", "--target=diagnosis", "--target=shape", "--effort=quick"),
+        *("run", write_job(folder), "--out", out, "--target=diagnosis", "--target=shape", "--effort=quick"),
         *("--test-fraction=0.2", "--train-alone", "--rounds=20", "--set=training.penalties=[1, 0.1]"),
         *("--set=training.patch=[56, 42]", "--set=model.network.args.depth=2"),
     )

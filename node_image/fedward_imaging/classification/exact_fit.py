@@ -147,4 +147,4 @@ def _newton_direction(gradient: Floats, pairs: Sequence[tuple[Floats, Floats]], 
     direction = direction * np.vdot(step, change) / np.vdot(change, change)
     for (step, change), share in zip(reversed(pairs), reversed(shares), strict=True):
         direction = direction + (share - np.vdot(change, direction) / np.vdot(step, change)) * step
-    return direction
+    return np.asarray(direction)

@@ -46,6 +46,7 @@ def inputs_of(features: Floats, tensors: Tensors) -> Floats:
     A private head has no variances, which would cost more of the budget than they gain. It scales each case instead.
     """
     centred = equal_length(features) - tensors[MEAN]
+    scaled: Floats
     if SQUARES in tensors:
         scaled = centred / np.sqrt(np.maximum(tensors[SQUARES] - np.square(tensors[MEAN]), _LEAST_VARIANCE))
     else:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.evaluation_rules import Conflict
 from fedward_protocol import classifier
-from fedward_protocol.plan import Model
+from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Model
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.tasks import TaskName
@@ -42,8 +42,7 @@ def _of_segmentation(spec: FederatedJobSpec) -> _Found:
 def _of_classification(spec: FederatedJobSpec) -> _Found:
     model = Model(network=spec.model.network, local=spec.model.local, trainable=spec.model.trainable)
     yield from classifier.conflicts(model, spec.data, spec.training)
-    is_plain_mean = spec.aggregation.algorithm not in ("FedAvgM", "FedAdam", "FedYogi")
-    if spec.training.penalties and not is_plain_mean:
+    if spec.training.penalties and isinstance(spec.aggregation, FedAvgM | FedAdam | FedYogi):
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
     if spec.evaluation.metric not in ("", *classifier.METRICS):
         yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"

@@ -63,6 +63,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     for task in _connect(tensors, cases, samples):
         task.load(tensors)
         if task.tests:
+            store.delete()  # a program that trains alone is killed after its test
             task.submit_test(score(cases.test))
             continue
         metrics = score(cases.validation) if task.evaluates else None

@@ -7,6 +7,8 @@ import pytest
 from tests import releases
 from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
 
+from fedward_cli.errors import InputError
+from fedward_cli.local.request import Request
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import FederatedJob, Resources
@@ -59,6 +61,17 @@ def test_classes_are_those_of_all_sites_in_the_spelling_of_the_largest():
         "classification",
         "fedward_node.trainer.programs.classification",
     )
+
+
+def test_target_on_the_command_line_makes_a_classification(tmp_path):
+    job = Request(None, [f"north={tmp_path}"], targets=["diagnosis", "grade=low, high"]).job().job
+
+    assert (job.metadata.name, job.spec.data.wanted_classes) == (
+        "classification",
+        {"diagnosis": (), "grade": ("low", "high")},
+    )
+    with pytest.raises(InputError, match="write it as diagnosis"):
+        Request(None, [f"north={tmp_path}"], targets=["grade=high"]).job()
 
 
 def test_listed_classes_stay_and_need_no_statistics():
