@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import secrets
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -22,7 +23,8 @@ class ClusterAuthority:
         folder.mkdir(parents=True, exist_ok=True)
         self._folder, self._now = folder, now
         self._key = ec.generate_private_key(ec.SECP256R1())
-        self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test cluster")])
+        # A client that trusts two clusters finds each authority by its name.
+        self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"test cluster {secrets.token_hex(4)}")])
         certificate = (
             self._builder(self._name, self._key.public_key())
             .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
