@@ -11,7 +11,7 @@ LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process cluster installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process cluster kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -52,7 +52,7 @@ check: lint imports ## a first answer: style, imports, and the unit tests of pro
 test: static unit process cluster ## every check, and the tests that need no containers
 	@echo "Passed. Skipped tests, and what they need:"
 	@grep -h . $(SKIPPED)/* || echo "    none"
-	@echo "Not included: make e2e, upgrade and tutorial (as root, after make kube nodes), make gpu"
+	@echo "Not included: make e2e, upgrade and tutorial (as root, after make kube nodes), make kueue, make gpu"
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports docs
@@ -70,6 +70,8 @@ process: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m process
 cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
+kueue: setup    ## test trainers behind a real Kueue, which is built first (after `make kube`)
+	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
 	@$(BIN)/pytest -q tests/installs.py
 gpu: setup      ## train and predict on this machine's GPU; fails without one

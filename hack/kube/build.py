@@ -24,6 +24,7 @@ MODULES = {
     "cyclonus": ("github.com/mattfenwick/cyclonus", "v0.5.6", "/cmd/cyclonus"),
     "kubeconform": ("github.com/yannh/kubeconform", "v0.8.0", "/cmd/kubeconform"),
     "prometheus": ("github.com/prometheus/prometheus", "v0.316.0", "/cmd/prometheus"),  # release 3.16.0
+    "kueue": ("sigs.k8s.io/kueue", "v0.17.8", "/cmd/kueue"),
     "k3s": ("github.com/k3s-io/k3s", "v1.35.1-0.20260211145931-c5b158798933", "/cmd/server"),
 }
 """Binaries that conda-forge has not, or only old ones: Go module, version and package within the module."""
@@ -85,6 +86,12 @@ def build(folder: Path, names: Sequence[str]) -> None:
                 target.symlink_to(Path(given).resolve() if given else _conda(folder / "conda") / target.name)
 
 
+def source_of(name: str) -> Path:
+    """Return the folder of a binary's Go module, which has its manifests."""
+    library, version, _ = MODULES[name]
+    return Path(json.loads(_go(cache(), "mod", "download", "-json", f"{library}@{version}"))["Dir"])
+
+
 def _say(line: str) -> None:
     sys.stderr.write(f"{line}\n")
 
@@ -104,7 +111,7 @@ def _build(module: Path, target: Path) -> None:
     (module / "go.mod").write_text(f"module fedward.io/{target.name}\n")
     flags, environment = "-s -w", _ENVIRONMENT
     if target.name == "k3s":  # can be built only where it is the main module
-        source = Path(json.loads(_go(module, "mod", "download", "-json", f"{library}@{version}"))["Dir"])
+        source = source_of(target.name)
         shutil.copytree(source, module, dirs_exist_ok=True)
         shutil.copytree(source / "manifests", module / "pkg/deploy/embed", dirs_exist_ok=True)
         (module / "pkg/static/embed/none").touch()

@@ -1,0 +1,65 @@
+"""Trainers behind a real Kueue. Run it with `make kueue`, which builds Kueue first."""
+
+from __future__ import annotations
+
+import pytest
+from hack.federation.operators import POLICY, end_pod, make, the_pod
+from hack.kube.kueue import GROUP, kueue
+from hack.kube.nodes import GPU
+from hack.kube.waiting import wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.timeout(3600)]
+
+
+def make_queue(plane, namespace):
+    """Create the queue `gpus` with one GPU, which work of the class `urgent` takes from other work."""
+    quotas = [{"name": name, "nominalQuota": quota} for name, quota in (("cpu", 8), ("memory", "32Gi"), (GPU, 1))]
+    group = {"coveredResources": ["cpu", "memory", GPU], "flavors": [{"name": "any", "resources": quotas}]}
+    shared = {"namespaceSelector": {}, "resourceGroups": [group], "preemption": {"withinClusterQueue": "LowerPriority"}}
+    for path, kind, name, content in (
+        ("resourceflavors", "ResourceFlavor", "any", {}),
+        ("workloadpriorityclasses", "WorkloadPriorityClass", "urgent", {"value": 100}),
+        ("clusterqueues", "ClusterQueue", "hospital", {"spec": shared}),
+        (f"namespaces/{namespace}/localqueues", "LocalQueue", "gpus", {"spec": {"clusterQueue": "hospital"}}),
+    ):
+        head = {"apiVersion": GROUP.removeprefix("/apis/"), "kind": kind, "metadata": {"name": name}}
+        make(plane, f"{GROUP}/{path}", head | content)
+
+
+def start_urgent_work(plane, namespace, name):
+    """Run a Job of the hospital's own on the GPU, and return its pod."""
+    container = {"name": "work", "image": "example.org/work:1", "resources": {"limits": {GPU: 1}}}
+    pod = {
+        "metadata": {"labels": {"fedward.io/component": name}},
+        "spec": {"restartPolicy": "Never", "containers": [container]},
+    }
+    labels = {"kueue.x-k8s.io/queue-name": "gpus", "kueue.x-k8s.io/priority-class": "urgent"}
+    job = {"metadata": {"name": name, "labels": labels}, "spec": {"template": pod}}
+    make(plane, f"/apis/batch/v1/namespaces/{namespace}/jobs", job)
+    return the_pod(plane, namespace, name)
+
+
+def test_a_trainer_waits_for_quota_is_preempted_and_resumes(federation, tmp_path):
+    north, hospital = federation.invite("north", {**POLICY, "queue": "gpus"}), federation.hospital
+    with kueue(hospital, tmp_path / "kueue"):
+        make_queue(hospital, north)
+        earlier = start_urgent_work(hospital, north, "earlier")
+        federation.start_hub()
+        federation.start_site(north)
+        the_pod(hospital, north, "inspection")  # needs no GPU
+        federation.submit("brain", [north], backoffLimit=0)
+        federation.wait_for_site(state="Queued")
+        workloads = f"{GROUP}/namespaces/{north}/workloads"
+        wait_until(
+            "Kueue has no GPU for it", lambda: "insufficient unused quota" in str(hospital.request("GET", workloads))
+        )
+
+        end_pod(hospital, earlier, 0)
+        federation.wait_for_site(state="Training")
+        later = start_urgent_work(hospital, north, "later")
+        federation.wait_for_site(state="Queued")
+        end_pod(hospital, later, 0)
+        federation.wait_for_site(state="Training")
+        end_pod(hospital, the_pod(hospital, north, "trainer"), 0)
+        federation.wait_for_site(state="Completed")
+        assert federation.get("brain")["status"]["attempt"] == 1
