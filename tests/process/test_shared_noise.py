@@ -1,0 +1,39 @@
+"""A classification job whose sites share the noise, from the command line to the audit log."""
+
+import json
+import subprocess
+
+import pytest
+from tests import releases
+from tests.unit.imaging.classification.factories import published_backbone, write_pictures
+
+pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+SITES = ("east", "north", "south")
+SETTINGS = (
+    "training.differentialPrivacy.targetEpsilon=1",
+    "training.differentialPrivacy.sharedNoise.colludingSites=1",
+    "training.patch=[28, 28]",
+    "model.network.args.depth=1",
+)
+
+
+def test_three_small_sites_are_warned_and_spend_the_promised_epsilon(tmp_path):
+    published_backbone()
+    for number, site in enumerate(SITES):
+        write_pictures(tmp_path / site, 100 * number, 20)
+    options = [f"--site={site}={tmp_path / site}" for site in SITES] + [f"--set={each}" for each in SETTINGS]
+    command = [*releases.FEDWARD, "run", *options, "--target=diagnosis", "--rounds=3", f"--out={tmp_path / 'run'}"]
+
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+
+    printed = done.stdout + done.stderr
+    assert done.returncode == 0, printed
+    assert printed.index("learn little for its ε: with 769 trained parameters") < printed.index("round 1/3")
+    lines = [line for log in (tmp_path / "run/audit").rglob("*.jsonl") for line in log.read_text().splitlines()]
+    updates = [record["facts"] for record in map(json.loads, lines) if record["event"] == "update"]
+    last = [each for each in updates if each["round"] == 3]
+    assert [tuple(each["masked_with"]) for each in last] == [SITES] * 3
+    assert all(0.999 < each["reported_spent_epsilon"] <= 1 for each in last)
+    # As in the table of docs/privacy.md.
+    assert {round(each["job_epsilon_alone"], 1) for each in updates} == {1.5}
