@@ -1,8 +1,12 @@
-"""Measure the operator on a real API server, against a bare client that writes the same objects; takes `make kube`."""
+"""Measure the operator on real API servers: `python -m bench operator [all|burst|start|shared [RELEASE]]`.
+
+It takes `make kube`. With a release such as 0.2.0, `burst` and `start` measure its operators first.
+"""
 
 from __future__ import annotations
 
 import json
+import math
 import os
 import random
 import tempfile
@@ -10,7 +14,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +23,8 @@ from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.simulated import simulated_cluster
-from hack.kube.waiting import wait_until
+from hack.kube.waiting import PATIENCE_S, wait_until
+from tests import releases
 
 from bench import Row
 
@@ -33,34 +38,46 @@ CREATED = (
 """Collections in which the operator creates objects for a job."""
 
 
-def rows() -> Iterator[Row]:
-    found = binaries()
-    if found is None:
+def rows(part: str = "all", release: str | None = None) -> Iterator[Row]:
+    if part not in ("all", "burst", "start", "shared") or release not in (None, *releases.VERSIONS):
+        raise SystemExit(__doc__)
+    if binaries() is None:
         raise SystemExit(MISSING)
-    with tempfile.TemporaryDirectory(prefix="fedward-bench-") as name:
+    for name, measure in (("burst", burst), ("start", start), ("shared", shared_sites)):
+        if part not in (name, "all"):
+            continue
+        if release is not None and name != "shared":
+            with new_federation(has_nodes=name != "burst") as federation:
+                federation.variables = releases.environment(releases.VERSIONS[release])
+                yield from (Row(f"{release}: {row.measure}", row.value, row.unit) for row in measure(federation))
+        with new_federation(has_nodes=name != "burst") as federation:
+            yield from measure(federation)
+
+
+@contextmanager
+def new_federation(*, has_nodes: bool) -> Iterator[Federation]:
+    """Start new clusters. Without nodes there is one, and no controllers compete for the processors."""
+    with tempfile.TemporaryDirectory(prefix="fedward-bench-") as name, ExitStack() as stack:
         folder = Path(name)
-        plane = ControlPlane(found, folder / "alone")  # without controllers, which would compete for the processors
+        if has_nodes:
+            hub, hospital = (
+                stack.enter_context(simulated_cluster(folder / each, each)) for each in ("hub", "hospital")
+            )
+        else:
+            hub = hospital = ControlPlane(binaries(), folder / "hub")
+            stack.callback(hub.stop)
+            hub.start()
+        federation = make_federation(hub, hospital, folder / "federation")
         try:
-            plane.start()
-            yield from burst(plane, folder / "burst")
+            yield federation
         finally:
-            plane.stop()
-        with (
-            simulated_cluster(folder / "hub", "hub") as hub,
-            simulated_cluster(folder / "hospital", "hospital") as hospital,
-        ):
-            seconds = start_seconds(hub, hospital, folder / "start")
-            yield Row("apply to trainer pod, 20 sites, 95th percentile", seconds, "s", 1)
-            federation = make_federation(hub, hospital, folder / "shared", 1)
-            try:
-                yield from shared_sites(federation)
-            finally:
-                federation.stop()
+            for operator in federation.running:
+                operator.kill()
 
 
-def burst(plane: ControlPlane, folder: Path) -> Iterator[Row]:
+def burst(federation: Federation) -> Iterator[Row]:
     """Submit many jobs of four sites at once, then let a bare client write the same objects under other names."""
-    federation = make_federation(plane, plane, folder)
+    plane = federation.hub
     sites = [federation.invite(f"site-{number}") for number in range(4)]
     with heartbeats(federation, sites):
         operator = federation.start_hub()
@@ -85,37 +102,26 @@ def burst(plane: ControlPlane, folder: Path) -> Iterator[Row]:
     yield Row("operator memory", memory / 1e6, "MB", 160)
 
 
-def start_seconds(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> float:
-    """Return the 95th percentile of the time from applying a job to the creation of a site's trainer pod."""
-    federation = make_federation(hub, hospital, folder)
-    policy = {"datasets": POLICY["datasets"], "concurrency": 100}
-    sites = [federation.invite(f"site-{number}", policy) for number in range(20)]
-    operator = federation.start_hub()
-    for site in sites:
-        federation.start_site(site)
-    wait_for_sites(operator, len(sites))
-    api, seconds = Api(hospital.admin_kubeconfig), list[float]()
+def start(federation: Federation) -> Iterator[Row]:
+    """Measure the time from applying a job to the creation of each site's trainer pod."""
+    sites = start_sites(federation, 20, {"datasets": POLICY["datasets"], "concurrency": 100})
+    api, seconds = Api(federation.hospital.admin_kubeconfig), list[float]()
     for number in range(1, 6):
         time.sleep(10)
         started = time.perf_counter()
         federation.submit(f"job-{number}", sites, resources={"memory": "1Gi"})
         while len(seconds) < len(sites) * number:
+            check_operators(federation)
             pods = len(api.items("/api/v1/pods?labelSelector=fedward.io/component=trainer"))
             seconds += [time.perf_counter() - started] * (pods - len(seconds))
             time.sleep(0.02)
-    federation.stop()
-    return sorted(seconds)[int(len(seconds) * 0.95)]
+    yield Row("apply to trainer pod, 20 sites, 95th percentile", percentile_95(seconds), "s", 1)
 
 
 def shared_sites(federation: Federation) -> Iterator[Row]:
     """Let 10 sites with one slot each approve 20 jobs in random order. A job ends once all its trainers run."""
-    hospital, chance = federation.hospital, random.Random(0)
-    policy = {"datasets": POLICY["datasets"], "approval": "manual"}
-    sites = [federation.invite(f"site-{number}", policy) for number in range(10)]
-    operator = federation.start_hub()
-    for count, site in enumerate(sites, 1):  # one by one, or operators lose their Leases on a small machine
-        federation.start_site(site)
-        wait_for_sites(operator, count)
+    chance = random.Random(0)
+    sites = start_sites(federation, 10, {"datasets": POLICY["datasets"], "approval": "manual"})
     jobs = {f"job-{number}": chance.sample(sites, chance.randint(2, 5)) for number in range(20)}
     for name, chosen in jobs.items():
         federation.submit(name, chosen, resources={"memory": "1Gi"})
@@ -123,41 +129,74 @@ def shared_sites(federation: Federation) -> Iterator[Row]:
     for name, site in chance.sample(approvals, len(approvals)):
         federation.approve(name, site)
 
-    left, seconds = dict(jobs), list[float]()
+    left, seconds = end_jobs(federation, jobs)
+    for name in jobs.keys() - left:
+        federation.wait_for(name, "Completed", "True")
+    yield Row("of 20 jobs at 10 sites with one slot, completed", len(jobs) - len(left), "jobs", len(jobs), True)
+    yield Row("free slot to next trainer pod, 95th percentile", percentile_95(seconds), "s", 5)
+
+
+def end_jobs(federation: Federation, jobs: dict[str, list[str]]) -> tuple[set[str], list[float]]:
+    """End each job that runs at all its sites. Return those that never did, and how long wanted slots were free."""
+    hospital, hub = Api(federation.hospital.admin_kubeconfig), Api(federation.hub.admin_kubeconfig)
+    left, seconds = set(jobs), list[float]()
     freed: dict[str, float] = {}
-    ends_at = time.perf_counter() + 600
+    ends_at = time.perf_counter() + PATIENCE_S
     while left and time.perf_counter() < ends_at:
-        pods = active_pods(hospital, "trainer")
+        check_operators(federation)
+        pods = active_pods(hospital, "fedward.io/component=trainer")
         for site in freed.keys() & {pod["metadata"]["namespace"] for pod in pods}:
             seconds.append(time.perf_counter() - freed.pop(site))
-        for name, chosen in list(left.items()):
+        for name in sorted(left):
             running = [pod for pod in pods if pod["metadata"]["name"].startswith(f"{name}-") and is_running(pod)]
-            if len(running) == len(chosen):
-                for pod in running:
-                    end_pod(hospital, pod, 0)
-                del left[name]
-                wanted = {site for others in left.values() for site in others}
-                freed |= dict.fromkeys(wanted.intersection(chosen), time.perf_counter())
-                break
+            if len(running) < len(jobs[name]):
+                continue
+            left.remove(name)
+            for pod in running:
+                site = pod["metadata"]["namespace"]
+                if any(site in jobs[other] for other in left):
+                    freed[site] = time.perf_counter()
+                end_pod(federation.hospital, pod, 0)
+            for pod in active_pods(hub, f"fedward.io/job={name}"):
+                end_pod(federation.hub, pod, 0)
+            ends_at = time.perf_counter() + PATIENCE_S
         time.sleep(0.1)
-    yield Row("of 20 jobs at 10 sites with one slot, completed", len(jobs) - len(left), "jobs", len(jobs), True)
-    yield Row("free slot to next trainer pod, 95th percentile", sorted(seconds)[int(len(seconds) * 0.95)], "s", 5)
+    return left, seconds
 
 
-def active_pods(plane: ControlPlane, component: str) -> list[dict[str, Any]]:
-    selectors = f"labelSelector=fedward.io/component={component}&fieldSelector=status.phase!=Succeeded"
-    return list(plane.request("GET", f"/api/v1/pods?{selectors}")["items"])
+def start_sites(federation: Federation, count: int, policy: dict[str, Any]) -> list[str]:
+    """Start the hub's operator, and those of the sites one by one: together they would lose their Leases."""
+    sites = [federation.invite(f"site-{number}", policy) for number in range(count)]
+    operator = federation.start_hub()
+    for started, site in enumerate(sites, 1):
+        federation.start_site(site)
+        wait_for_sites(operator, started)
+    return sites
+
+
+def check_operators(federation: Federation) -> None:
+    for operator in federation.running:
+        if operator.process.poll() is not None:
+            raise SystemExit(f"{operator.name} has ended; is the machine busy?\n{operator.log.read_text()[-1000:]}")
+
+
+def percentile_95(values: list[float]) -> float:
+    return sorted(values)[int(len(values) * 0.95)] if values else math.inf
+
+
+def active_pods(api: Api, labels: str) -> list[dict[str, Any]]:
+    return api.items(f"/api/v1/pods?labelSelector={labels}&fieldSelector=status.phase!=Succeeded")
 
 
 def is_running(pod: dict[str, Any]) -> bool:
     return pod["status"].get("phase") == "Running" and "deletionTimestamp" not in pod["metadata"]
 
 
-def make_federation(hub: ControlPlane, hospital: ControlPlane, folder: Path, number: int = 0) -> Federation:
-    for plane in (hub, hospital):
+def make_federation(hub: ControlPlane, hospital: ControlPlane, folder: Path) -> Federation:
+    for plane in {hub, hospital}:
         install_crds(plane)
     folder.mkdir()
-    return Federation(hub, hospital, folder, number)
+    return Federation(hub, hospital, folder, 0)
 
 
 @contextmanager
