@@ -77,4 +77,4 @@ def test_with_enough_patients_the_head_learns_despite_the_noise():
         tensors = averaged_round(tensors, fits, [1, 1], lambda fit, own: fit.take_round(own, number, PLAN))  # noqa: B023
 
     features, classes = cases(9, 500)
-    assert roc_auc_score(classes, logits_of(features, tensors)) > 0.7, "the noise is secret; its draws give 0.9 ± 0.02"
+    assert roc_auc_score(classes, logits_of(features, tensors)) > 0.7, "the noise is secret, so the margin is wide"
