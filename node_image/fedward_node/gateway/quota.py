@@ -7,10 +7,18 @@ from pathlib import Path
 
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
+from fedward_protocol.wire import federation_pb2 as pb
 
 _ENTRY = re.compile(r"\d+ [0-9a-f]{64}")
 _FACTOR_AFTER_RESTART = 2
 """A later attempt may start from a backup of the hub, and repeat rounds with other models."""
+_SPARE_VERSIONS = 10
+"""A trainer that has lost its state trains a round again, with another result."""
+
+
+def most_updates(plan: Plan) -> int:
+    """Return the number of different updates that can leave, whatever hub and trainer repeat."""
+    return _FACTOR_AFTER_RESTART * plan.rounds.count + _SPARE_VERSIONS
 
 
 def planned_validations(plan: Plan) -> int:
@@ -19,7 +27,7 @@ def planned_validations(plan: Plan) -> int:
 
 
 class Quota:
-    """Counts the models that a site has trained and validated for each plan. Repeating one costs nothing.
+    """Counts the models that a site has trained and validated for each plan. Sending again costs nothing.
 
     The hub chooses the numbers of the rounds, so these alone would limit nothing. The files stay for good, because the
     hub could resume a job at any time.
@@ -28,20 +36,25 @@ class Quota:
     def __init__(self, state: Path) -> None:
         self._folder = state / "quota"
 
-    def take_update(self, token: JobToken, plan: Plan, round_number: int, model_digest: bytes) -> bool:
-        """Count the update of a model in a round, and return whether it may leave."""
-        return self._take(token, "updates", f"{round_number} {model_digest.hex()}", plan.rounds.count)
+    def take_update(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> bool:
+        """Count an update, and return whether it may leave.
+
+        The same round and model can give many updates: a hub that goes back a round makes the trainer draw new noise.
+        """
+        trained, version = (f"{header.round} {digest.hex()}" for digest in (header.model_digest, header.digest))
+        if not self._take(token, "updates", trained, _allowed(token, plan.rounds.count)):
+            return False
+        return self._take(token, "versions", version, most_updates(plan))
 
     def take_validation(self, token: JobToken, plan: Plan, model_digest: bytes) -> bool:
         """Count the validation of a model, and return whether its scores may leave."""
-        return self._take(token, "validations", f"0 {model_digest.hex()}", planned_validations(plan))
+        return self._take(token, "validations", f"0 {model_digest.hex()}", _allowed(token, planned_validations(plan)))
 
-    def _take(self, token: JobToken, kind: str, entry: str, planned: int) -> bool:
+    def _take(self, token: JobToken, kind: str, entry: str, most: int) -> bool:
         path = self._folder / f"{token.plan_digest}.{kind}"
         lines = path.read_text().splitlines() if path.exists() else []
         if entry in lines:
             return True
-        most = planned if token.attempt == 1 else _FACTOR_AFTER_RESTART * planned
         if sum(1 for line in lines if _ENTRY.fullmatch(line)) >= most:
             return False
         self._folder.mkdir(exist_ok=True)
@@ -49,3 +62,7 @@ class Quota:
         with path.open("a") as file:
             file.write(f"\n{entry}")  # on a line of its own, also after one that a full disk has cut short
         return True
+
+
+def _allowed(token: JobToken, planned: int) -> int:
+    return planned if token.attempt == 1 else _FACTOR_AFTER_RESTART * planned

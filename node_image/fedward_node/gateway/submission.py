@@ -159,7 +159,9 @@ class Submissions:
 
     def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
         """Refuse an update beyond the plan's rounds, and remove the scores of a validation beyond the plan's."""
-        if not self._quota.take_update(token, plan, header.round, header.model_digest):
+        # The ε of shared noise holds for the plan's rounds, each with one version.
+        is_unplanned = shared_noise.settings_of(plan) is not None and not 1 <= header.round <= plan.rounds.count
+        if is_unplanned or not self._quota.take_update(token, plan, header):
             detail = f"the hub asks for more updates than the plan's {plan.rounds.count} rounds; it needs a new job"
             raise RefusedError(Reason.PLAN_MISMATCH, detail)
         report = header.report

@@ -20,6 +20,13 @@ async def test_updates_end_with_the_plans_rounds_but_can_be_repeated(site, hub, 
     assert (await site.submit(restored, attempt=2)).HasField("receipt")
 
 
+async def test_a_round_cannot_be_trained_again_without_end(site, hub, make_update):
+    await site.connect()
+    replies = [await site.submit(make_update(seed)) for seed in (*range(17), 0)]
+    # Twice the plan's three rounds and ten more; sending one of them again costs nothing.
+    assert [reply.WhichOneof("body") for reply in replies] == ["receipt"] * 16 + ["refusal", "receipt"]
+
+
 async def test_scores_of_more_models_than_the_plan_validates_stay(site, hub, make_update):
     site.plan = make_plan().model_copy(update={"evaluation": Evaluation(every=3)})  # the first model and the last
     call = await site.connect()

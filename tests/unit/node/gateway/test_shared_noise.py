@@ -105,3 +105,12 @@ async def test_a_round_is_repeated_only_with_the_same_noise(site, hub, make_upda
     assert [reply.WhichOneof("body") for reply in replies] == ["receipt", "receipt", "refusal"]
     assert replies[2].refusal.reason == Reason.SECURE_AGGREGATION_FAILED
     assert [record["colluding_sites"] for record in site.audit.of("update")] == [1, 1]
+
+
+async def test_no_round_beyond_the_plans_is_taken_after_a_restart(site, make_update):
+    site.plan = SHARED
+    job = pb.JobRef(uid=SHARED.job.uid, attempt=2)
+    await site.connect(site.hello(job=job), attempt=2)
+    update = make_update(round_number=2)
+    update.header.job.CopyFrom(job)
+    assert (await site.submit(update, attempt=2)).refusal.reason == Reason.PLAN_MISMATCH
