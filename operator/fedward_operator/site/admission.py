@@ -122,6 +122,9 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
         yield Rejected(
             "TrainingAloneNotAllowed", "the site does not allow evaluation.trainAlone; remove it from the job"
         )
+    if plan.evaluation.train_alone and plan.training.differential_privacy is not None:
+        text = "the job's ε does not cover a model that is trained alone, without noise; remove evaluation.trainAlone"
+        yield Rejected("TrainingAloneNotAllowed", text)
     if privacy.patient_budget is not None and plan.training.differential_privacy is None:
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"
         yield Rejected("DifferentialPrivacyRequired", text)
