@@ -38,15 +38,16 @@ def site_noise(plan: Plan, multiplier: float, sensitivity: float, patients: int,
     if conflict := next(conflicts(plan), None):
         raise ValueError(conflict)
     part = multiplier * sensitivity / math.sqrt(noise_parts(plan))
-    _check_arithmetic(plan, part, sensitivity, largest_weight)
+    _check_arithmetic(plan, part, sensitivity, patients, largest_weight)
     # A site above the cap is scaled down in the sum. Its noise must not be, because it protects the other sites too.
     return part * max(1.0, patients / weight_cap(plan))
 
 
-def _check_arithmetic(plan: Plan, part: float, sensitivity: float, largest_weight: float) -> None:
-    """Refuse noise that rounding would remove, or that could exceed the range. No patient's data decides this."""
+def _check_arithmetic(plan: Plan, part: float, sensitivity: float, patients: int, largest_weight: float) -> None:
+    """Refuse noise that rounding would remove, or that could exceed the range. No scan or label decides this."""
     cap, rate = weight_cap(plan), plan.training.optimizer.lr
-    largest = max(1.0, rate) * (sensitivity + _MOST_DEVIATIONS * part / cap)
+    share = min(1.0, patients / cap)  # the range applies to the weighted update
+    largest = max(1.0, rate) * (share * sensitivity + _MOST_DEVIATIONS * part / cap)
     if largest > 2**SHARED_NOISE_EXPONENT:
         raise ValueError(
             "with shared noise an update could exceed the range of secure aggregation; lower training.optimizer.lr or "
@@ -58,7 +59,14 @@ def _check_arithmetic(plan: Plan, part: float, sensitivity: float, largest_weigh
             "secure aggregation would round the shared noise away; lower training.weightCap, or raise "
             "training.optimizer.lr or maxGradNorm"
         )
-    # The hub chooses the model, and a float32 that is large enough absorbs any noise.
+    # An update can be the difference to a weight that the hub has chosen. If that were near the end of the range,
+    # the gateway's refusal would tell about this site's sum, which has only a part of the noise.
+    if not largest + share * largest_weight <= 2**SHARED_NOISE_EXPONENT:
+        raise ValueError(
+            f"the model has a weight of {largest_weight:.3g}, with which an update could exceed the range of secure "
+            "aggregation; lower training.optimizer.lr, or raise training.weightCap"
+        )
+    # A float32 that is large enough absorbs any noise.
     if not float(np.spacing(np.float32(largest_weight + largest))) * cap <= coarsest:
         raise ValueError(
             f"the model has a weight of {largest_weight:.3g}, beside which the shared noise would be rounded away; "

@@ -58,6 +58,17 @@ def test_the_hospital_decides_how_many_sites_may_collude(privacy, is_admitted):
     assert [each.reason for each in objections] == ([] if is_admitted else ["SharedNoiseNotAllowed"])
 
 
+def test_a_hospital_does_not_rely_on_the_hub_to_keep_training_alone_out_of_a_private_job():
+    plan = shared_plan(colluding=0)
+    plan = plan.model_copy(update={"evaluation": plan.evaluation.model_copy(update={"train_alone": True})})
+    assert [each.reason for each in violates_privacy(plan, Privacy(), "north")] == ["TrainingAloneNotAllowed"]
+
+
+def test_a_small_site_shares_the_noise_of_many_features():
+    # The mean of 3,072 features, as of volumes with four channels, at ε = 1.
+    assert site_noise(shared_plan(), 30, 3072**0.5, 100) == pytest.approx(30 * 3072**0.5 / 2)
+
+
 @pytest.mark.parametrize(
     ("training", "largest_weight", "message"),
     [
@@ -65,6 +76,7 @@ def test_the_hospital_decides_how_many_sites_may_collude(privacy, is_admitted):
         ({"optimizer": {"lr": 1e-6}}, 0, "round the shared noise away"),
         ({"weightCap": 1, "optimizer": {"lr": 10}}, 0, "exceed the range"),
         ({}, 1e8, "has a weight of"),
+        ({}, 1311, "has a weight of"),  # 50 / 1,024 of it are the range of 64
     ],
 )
 def test_noise_that_would_not_reach_the_sum_is_refused(training, largest_weight, message):
