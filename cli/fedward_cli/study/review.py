@@ -162,11 +162,14 @@ def _privacy_loss(subject: Subject, allowance: Allowance) -> str:
         parts.append(_budget(privacy.budget.epsilon, spent.updates if spent else None))
     if private := plan.training.differential_privacy:
         by_noise = f"an ε that follows from noise {private.noise_multiplier} and your number of patients"
-        parts.append(f"for each patient {f'ε = {private.target_epsilon:g}' if private.target_epsilon else by_noise}")
+        of_patient = shared_noise.job_epsilon(plan)
+        parts.append(f"for each patient {by_noise if of_patient is None else f'ε = {of_patient:.4g}'}")
         if _is_foreign(subject):
             parts[-1] += ", as the foreign code claims; your gateway cannot check that"
         if private.shared_noise:
             parts.append(_shared_noise(plan, private.shared_noise.colluding_sites))
+        elif not (privacy and privacy.patient_budget):
+            parts.append("a hub that repeats rounds raises it, because you have set no patientBudget")
     if privacy and privacy.patient_budget:
         parts.append(_budget(privacy.patient_budget.epsilon, spent.patients if spent else None))
     if epsilon is None and not private:
@@ -232,7 +235,8 @@ def _warnings(subject: Subject, allowance: Allowance) -> Iterator[str]:
 def _warnings_about_updates(subject: Subject, allowance: Allowance) -> Iterator[str]:
     plan = subject.plan
     epsilon = _epsilon_of_updates(plan, allowance)
-    protects_patients = plan.training.differential_privacy is not None and not _is_foreign(subject)
+    is_weak = (shared_noise.job_epsilon(plan) or 0) > MEANINGFUL_EPSILON
+    protects_patients = plan.training.differential_privacy is not None and not (is_weak or _is_foreign(subject))
     if not protects_patients and (epsilon is None or epsilon > MEANINGFUL_EPSILON):
         seen = "The sum of the updates" if allowance.is_masked else "An update"
         yield f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images."
@@ -263,7 +267,7 @@ def _budget_problem(subject: Subject, epsilon: float | None) -> str | None:
             return "Your budget may be spent before the last round; your site then stops."
     private = subject.plan.training.differential_privacy
     if privacy and privacy.patient_budget and private:
-        total = (private.target_epsilon or 0) + (spent.patients if spent else 0)
+        total = (shared_noise.job_epsilon(subject.plan) or 0) + (spent.patients if spent else 0)
         if total > privacy.patient_budget.epsilon:
             return "Your budget for patients will be spent before the last round; your site then stops."
     return None

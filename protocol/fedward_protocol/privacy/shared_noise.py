@@ -65,6 +65,16 @@ def job_mu(plan: Plan) -> float:
     return gaussian_mu(private.target_epsilon, private.delta)
 
 
+def job_epsilon(plan: Plan) -> float | None:
+    """Return a patient's ε in the whole job; None if it depends on the site's patients, or the job is not private."""
+    private, task = plan.training.differential_privacy, plan.model.built_in_task
+    if private is None:
+        return None
+    if private.target_epsilon is None and task is not None and task.shares_noise:
+        return gaussian_epsilon(job_mu(plan), private.delta)
+    return private.target_epsilon
+
+
 def epsilon_alone(plan: Plan) -> float:
     """Return the ε of a site's own part of the noise: what remains if all other sites collude with the hub."""
     private = plan.training.differential_privacy

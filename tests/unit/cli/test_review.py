@@ -86,6 +86,20 @@ def test_with_shared_noise_the_hospital_reads_the_epsilon_of_its_own_part():
     assert any("adds 1/12 of the noise" in each for each in found.warnings)
 
 
+def test_a_classifiers_noise_is_shown_as_an_epsilon_and_a_weak_one_gets_warnings():
+    private = DifferentialPrivacy(noise_multiplier=1)
+    rounds = Rounds(count=30, quorum=1, deadline_s=60, grace_s=1)
+    plan = plan_for(rounds=rounds, training=Training(differential_privacy=private))
+    plan = plan.model_copy(update={"model": Model(task="classification")})
+    unlimited = review(subject(plan))
+    limited = review(subject(plan, policy(privacy={"patientBudget": {"epsilon": 8, "delta": 1e-4}})))
+    # dp-accounting gives 37.6 for 30 Gaussian releases with a multiplier of 1.
+    assert "for each patient ε = 37.6" in dict(unlimited.facts)["Privacy loss"]
+    assert ["repeats rounds" in dict(each.facts)["Privacy loss"] for each in (unlimited, limited)] == [True, False]
+    assert any("without enough noise" in each for each in unlimited.warnings)
+    assert any("budget for patients will be spent" in each for each in limited.warnings)
+
+
 def test_an_external_site_is_told_that_no_update_leaves():
     plan = plan_for(evaluation=Evaluation(external_sites=("north",)))
     facts = [fact for each in review(subject(plan)).leaving for fact in each.facts]
