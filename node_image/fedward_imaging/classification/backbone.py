@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import timm
 import torch
@@ -44,7 +45,7 @@ class Backbone(torch.nn.Module):
         super().__init__()
         width, height = size
         self._grid = (height // PATCH_SIDE, width // PATCH_SIDE)
-        self.vit = timm.create_model("vit_small_patch14_dinov2", img_size=(height, width), depth=depth)
+        self.vit: Any = timm.create_model("vit_small_patch14_dinov2", img_size=(height, width), depth=depth)
 
     def forward(self, pictures: torch.Tensor) -> torch.Tensor:
         """Return the features (slices, `slice_features`) of pictures (slices, channels, height, width) from 0 to 1."""
@@ -59,7 +60,7 @@ class Backbone(torch.nn.Module):
         """Compute features without gradients, on the backbone's device and a few slices at a time."""
         device = next(self.parameters()).device
         with torch.no_grad():
-            return torch.cat([self(part.to(device)) for part in pictures.split(_SLICES_AT_A_TIME)])
+            return torch.cat([self(part.to(device)) for part in torch.split(pictures, _SLICES_AT_A_TIME)])
 
     def load_published(self, file: Path) -> None:
         """Load the safetensors file of facebook/dinov2-small."""

@@ -64,7 +64,7 @@ def fine_tune(
             detail = f"the loss became {losses[-1]}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         optimizer.zero_grad(set_to_none=True)
-        scaler.scale(loss + task.proximal_term(network)).backward()  # type: ignore[no-untyped-call]
+        scaler.scale(loss + task.proximal_term(network)).backward()
         scaler.unscale_(optimizer)
         torch.nn.utils.clip_grad_norm_(trained_parameters(network), _LARGEST_GRADIENT)
         scaler.step(optimizer)
@@ -77,7 +77,7 @@ def fine_tune(
 def cross_entropy(logits: torch.Tensor, classes: torch.Tensor, counts: Sequence[int]) -> torch.Tensor:
     """Return the mean over cases of `logistic.log_losses`."""
     total = logits.new_zeros(())
-    for own, wanted in zip(logits.split(list(counts), dim=1), classes.T, strict=True):
+    for own, wanted in zip(torch.split(logits, list(counts), dim=1), classes.T, strict=True):
         whole = functional.pad(own, (1, 0)) if own.shape[1] == 1 else own
         total = total + functional.cross_entropy(whole, wanted, ignore_index=UNKNOWN, reduction="sum")
     return total / len(logits)

@@ -63,7 +63,7 @@ def in_colour(pictures: torch.Tensor) -> torch.Tensor:
     (slices, channels, height, width) becomes (slices, groups, 3, height, width).
     """
     groups = []
-    for group in pictures.split(COLOURS, dim=1):
+    for group in torch.split(pictures, COLOURS, dim=1):
         filling = group.mean(dim=1, keepdim=True).expand(-1, COLOURS - group.shape[1], -1, -1)
         groups.append(torch.cat([group, filling], dim=1))
     return torch.stack(groups, dim=1)

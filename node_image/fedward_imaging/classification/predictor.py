@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -60,6 +60,7 @@ class Predictor:
         self._plan = plan
         self._counts = classifier.logit_counts(plan.data)
         self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
+        self._logits: Callable[[torch.Tensor], Floats]
         tensors = read_tensors(weights)
         if classifier.architecture_of(plan.model).is_frozen:
             expected = head.first_head(classifier.case_features(plan.data, plan.training), sum(self._counts))
@@ -85,7 +86,7 @@ class Predictor:
         """
         scan = read_images(case, wanted_channels(self._plan.data))
         warnings = [*_unlike_training(scan.image, self._plan), *(FINDINGS[code][0] for code in sorted(scan.findings))]
-        logits: Floats = self._logits(pictures_of(scan.image, self._plan))
+        logits = self._logits(pictures_of(scan.image, self._plan))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]

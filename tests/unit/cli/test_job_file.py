@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 import yaml
 from tests.unit.cli.scans import write_site
+from tests.unit.imaging.classification.factories import write_pictures
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
@@ -36,8 +37,11 @@ def test_every_example_is_valid(example, tmp_path):
     job = load_job(example)
     if job.job.spec.model.auto:
         folders = {site: tmp_path / site for site in ("north", "south", "east")}
-        for folder in folders.values():
-            write_site(folder)
+        for number, folder in enumerate(folders.values()):
+            if job.job.spec.data.targets:
+                write_pictures(folder, 10 * number, 10)
+            else:
+                write_site(folder)
         job = configure_job(load_job(example, (), folders), print)
     elif not job.policies:  # written for a cluster
         job = load_job(example, (), dict.fromkeys(job.job.spec.sites.names, tmp_path))

@@ -132,7 +132,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss)
 
 
-def _connect(model: fedward.Model, cases: Split[Any], samples: int) -> fedward.Federation:
+def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int) -> fedward.Federation:
     federation = fedward.connect(
         model, training_cases=samples, validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )
