@@ -275,8 +275,9 @@ class Agent:
         evaluation = known or pb.Evaluation()
         digest = result.output
         assert digest is not None, "a task that trains has an output"
-        if result.epsilon or self._plan.training.differential_privacy:
-            # Training again after a power cut would release other noise for a round that is charged once.
+        if result.epsilon or self._plan.training.differential_privacy or self._is_rewritten():
+            # Training again after a power cut can give another update. It would leave with other noise, which costs
+            # privacy, or the gateway would refuse it.
             await asyncio.to_thread(sync_file, draft)
         draft.replace(self._state.update_path(instruction.round))
         header = pb.UpdateHeader(
@@ -303,12 +304,14 @@ class Agent:
         _log.info("update is ready", extra=found)
         return header
 
+    def _is_rewritten(self) -> bool:
+        """Return whether the gateway filters or masks updates."""
+        return bool(self._plan.privacy.filters) or self._session.welcome.filtered or self._plan.aggregation.is_secure
+
     def _update_format(self) -> UpdateFormat:
-        welcome = self._session.welcome
         # Filters and masks need exact values; the gateway encodes the update afterwards.
-        is_rewritten = self._plan.privacy.filters or welcome.filtered or self._plan.aggregation.is_secure
-        encoding = "fp32" if is_rewritten else self._plan.transport.encoding
-        return UpdateFormat(encoding, welcome.packs)
+        encoding = "fp32" if self._is_rewritten() else self._plan.transport.encoding
+        return UpdateFormat(encoding, self._session.welcome.packs)
 
     async def _evaluate(self, instruction: pb.Evaluate) -> pb.Evaluation:
         ref = instruction.model

@@ -2,6 +2,7 @@
 
 import asyncio
 import errno
+import os
 import subprocess
 import sys
 from datetime import UTC, datetime, timedelta
@@ -58,7 +59,8 @@ class AddOne:
         weights = {name: values + np.float32(task.round) for name, values in read_tensors(task.model).items()}
         trained, wanted = task.output.with_name("weights"), task.update_format
         write_tensors(trained, weights)
-        output = encode_difference(task.output, trained, task.model, wanted.encoding, packs=wanted.packs)
+        output = encode_difference(trained, trained, task.model, wanted.encoding, packs=wanted.packs)
+        task.output.write_bytes(trained.read_bytes())  # without syncing it, as a real program does
         return Result(20, metrics, steps=40, loss=0.25, output=output)
 
     async def close(self, *, finished):
@@ -158,6 +160,19 @@ async def test_a_hospitals_own_filters_also_get_full_precision(make_site, hub, s
     (header,) = hub.complete.values()
     (own,) = tmp_path.glob("trainer/*/updates/1.safetensors")
     assert own.stat().st_size > 1.9 * header.nbytes
+
+
+@pytest.mark.parametrize("field", ["filters", "required_filters"])
+async def test_an_update_for_filters_survives_a_power_cut(make_site, hub, start, train, tmp_path, monkeypatch, field):
+    synced, fsync = [], os.fsync
+    monkeypatch.setattr(os, "fsync", lambda fd: (synced.append(os.fstat(fd)), fsync(fd)))
+    site = await make_site(**{field: (NormClip(name="normClip", max_norm=1.0),)})
+    hub.instruction = train()
+    start(site)
+    await hub.until(lambda: hub.complete)
+    (own,) = tmp_path.glob("trainer/*/updates/1.safetensors")
+    stored = own.stat()
+    assert (stored.st_ino, stored.st_mtime_ns) in [(each.st_ino, each.st_mtime_ns) for each in synced]
 
 
 async def test_the_first_step_is_reported_without_waiting_for_a_heartbeat(site, hub, start, train, program):
