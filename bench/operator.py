@@ -18,13 +18,13 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
+from hack import releases
 from hack.federation.operators import GROUP, POLICY, Federation, Operator, end_pod, install_crds
 from hack.kube.api import Api
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import PATIENCE_S, wait_until
-from tests import releases
 
 from bench import Row
 

@@ -1,0 +1,52 @@
+"""Earlier releases, unpacked from git history, for benchmarks and for tests of upgrades and of stored data.
+
+subprocess.run([sys.executable, "-c", ...], env=releases.environment("6f818f8"))
+subprocess.run([*releases.FEDWARD, "run", ...], env=releases.environment("6f818f8"))
+"""
+
+import io
+import os
+import subprocess
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+
+VERSIONS = {"early 0.1.0": "91788e6", "0.1.0": "6f818f8", "0.2.0": "e22cf7d8"}
+"""The commit of each release."""
+RELEASES = tuple(VERSIONS.values())
+FEDWARD = (sys.executable, "-c", "from fedward_cli.main import main; main()")
+ROOT = Path(__file__).resolve().parents[1]
+
+
+class MissingReleaseError(RuntimeError):
+    """The checkout lacks a release's commit."""
+
+
+def unpacked(release: str) -> Path:
+    """Return the source tree of a release. Raise MissingReleaseError if the checkout lacks that commit."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "fedward" / "releases"
+    tree = cache / release
+    if tree.is_dir():
+        return tree
+    try:
+        archive = subprocess.run(["git", "-C", ROOT, "archive", release], capture_output=True, check=True)
+    except (OSError, subprocess.CalledProcessError) as error:
+        detail = f"needs release {release} from git history: use a full clone, or run `git fetch --unshallow`"
+        raise MissingReleaseError(detail) from error
+    cache.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=cache) as scratch, tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # absent before Python 3.11.4
+        tar.extractall(Path(scratch) / release)
+        try:
+            (Path(scratch) / release).rename(tree)
+        except OSError:
+            if not tree.is_dir():  # otherwise a parallel test was first
+                raise
+    return tree
+
+
+def environment(release: str) -> dict[str, str]:
+    """Return the environment in which this Python imports a release's packages instead of the checkout's."""
+    roots = {module.parents[1] for module in unpacked(release).glob("*/fedward*/__init__.py")}
+    return os.environ | {"PYTHONPATH": os.pathsep.join(sorted(map(str, roots)))}
