@@ -13,7 +13,7 @@ import torch
 from fedward_protocol.plan import Plan
 
 SHAPE = (140, 171, 137)
-"""Of a typical scan without its empty margin."""
+"""The shape of a typical scan without its empty margin."""
 CHANNELS = 4
 
 

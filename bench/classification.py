@@ -122,7 +122,7 @@ class Study:
         return float(roc_auc_score(classes, model.decision_function(features)))
 
     def other_draws(self, name: str, sites: Mapping[str, Path]) -> Iterator[Row]:
-        """Repeat a private run's rounds in this process, because one draw of the noise says little."""
+        """Repeat a private run's rounds in this process, because one draw of the noise shows little."""
         plan = read_plan(self.folder / name)
         fits = []
         for site in sites.values():

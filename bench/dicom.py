@@ -27,7 +27,7 @@ _PR_SET_CHILD_SUBREAPER = 36
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """Of a command with all its processes; the memory is that of the largest."""
+    """What a command uses with all its processes; the memory is that of the largest."""
 
     seconds: float
     cpu_seconds: float

@@ -25,7 +25,7 @@ Thresholds = Mapping[str, float]
 
 @dataclass(frozen=True, slots=True)
 class TaskRecords:
-    """What `result.json` says of a task, and the thresholds at which its decisions are counted."""
+    """What `result.json` records of a task, and the thresholds at which its decisions are counted."""
 
     segmentation: Segmentation | None = None
     classification: Classification | None = None

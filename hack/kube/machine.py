@@ -17,7 +17,7 @@ DEVICE_PLUGINS = Path("/var/lib/kubelet/device-plugins")
 """The kubelet's folder for device plugins. It is not configurable, so the kubelet started last on a machine owns it."""
 
 _SHARES = 4 * 1024
-"""Of the processors' time; a process outside any group has 1024."""
+"""The share of the processors' time; a process outside any group has 1024."""
 
 
 class Machine:

@@ -20,7 +20,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 T = TypeVar("T")
 
 _MOST_NAMED_CASES = 100_000
-"""Of more cases, the cohort holds only the patients."""
+"""With more cases than this, the cohort holds only the patients."""
 _END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
 _SHORT_NUMBER = re.compile(r"\d{1,4}")
 

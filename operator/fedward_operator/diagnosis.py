@@ -115,7 +115,7 @@ def _risks(policy: Object) -> list[Objection]:
     try:
         return list(risks(SitePolicySpec.model_validate(policy.get("spec"))))
     except ValidationError:
-        return []  # its condition Ready says so
+        return []  # its condition Ready reports that
 
 
 def _bad(conditions: Sequence[Object]) -> list[Object]:

@@ -27,7 +27,7 @@ _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 _MASKED_BELOW = 0.75
 _SECONDS_PER_PICTURE = 0.5
-"""Of a slow CPU core, for the deadline."""
+"""The time on a slow CPU core, for the deadline."""
 _LEAST_WEIGHT_CAP = 1024
 
 _PENALTIES = 7
@@ -47,7 +47,7 @@ _PRIVATE_DISTANCE = 0.8
 _TRAINED_BLOCKS = 4
 _EPOCHS = 20
 _FEWEST_STEPS = 10
-"""Of the largest site in a round, because the optimiser starts each round without history."""
+"""The fewest steps of the largest site in a round, because the optimiser starts each round without history."""
 _MEGABYTES_PER_PICTURE = 12
 """For each block that trains, in single precision."""
 _AUGMENTATION = {"probability": 0.5, "rotation": 15.0, "scaling": 0.2, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}

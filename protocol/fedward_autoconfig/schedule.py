@@ -19,9 +19,9 @@ _PRIVATE_EPOCHS = 50
 _HEAD_EPOCHS = 15
 """A linear head gains nothing from more."""
 _EVALUATION_SHARE = 0.1
-"""Of the training's arithmetic, for the evaluations before the last."""
+"""The share of the training's arithmetic for the evaluations before the last."""
 _FEWEST_EVALUATIONS = 5
-"""Of trained models, so that there is progress to show and a model to select."""
+"""The fewest evaluations of trained models, so that there is progress to show and a model to select."""
 _SCORING_WORK = 20
 """For each output and voxel of the original grid: resampling and metrics."""
 _MOST_EPOCHS = 1000

@@ -12,7 +12,7 @@ from pathlib import Path, PurePosixPath
 from fedward_protocol.reasons import Reason, RefusedError
 
 MOST_NBYTES = 1 << 20
-"""Of code in a job: what the API server accepts in a ConfigMap."""
+"""The most code in a job: what the API server accepts in a ConfigMap."""
 
 
 def read_bundle(folder: Path) -> dict[str, str]:

@@ -143,7 +143,7 @@ class UpdateArrived(Event):
     release: Release | None
     submit_seconds: float
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
-    """Of the files that the site fetched for this; 0 stands for one whole model."""
+    """The size of the files that the site fetched for this; 0 stands for one whole model."""
 
 
 class RoundClosed(Event):
@@ -176,7 +176,7 @@ class SiteEvaluated(Event):
     metrics: Mapping[str, Mean]
     seconds: float
     nbytes_down: int = Field(0, exclude_if=lambda value: not value)
-    """Of the files that the site fetched for this; 0 stands for one whole model."""
+    """The size of the files that the site fetched for this; 0 stands for one whole model."""
     summaries: bytes = Field(b"", exclude_if=lambda value: not value)
     """A serialised `Summaries` message."""
 

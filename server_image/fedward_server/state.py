@@ -45,7 +45,7 @@ class Site:
     failure: events.SiteFailed | None = None
     is_dismissed: bool = False
     metrics: Mapping[str, events.Mean] = field(default_factory=dict)
-    """Of the last model that it evaluated, since that evaluation was complete."""
+    """The metrics of the last model that it evaluated, since that evaluation was complete."""
     part: Part | None = None
     """In the last aggregated round that included it."""
     receipt: tuple[int, int, bytes] | None = None
@@ -97,13 +97,13 @@ class JobState:
     closed: events.RoundClosed | None = None
     """The round that is being aggregated."""
     masking: Masking | None = None
-    """Of the same round; None without secure aggregation."""
+    """The masking of the same round; None without secure aggregation."""
     latest: events.Model | None = None
     previous: events.Model | None = None
     best: events.Model | None = None
     best_score: float | None = None
     best_thresholds: Mapping[str, float] = field(default_factory=dict)
-    """Of the classes of `data.targets`."""
+    """The threshold of each class of `data.targets`."""
     evaluations_without_gain: int = 0
     """In a row."""
     last_round: int = 0
@@ -113,7 +113,7 @@ class JobState:
     metric_names: frozenset[str] = frozenset()
     """Metrics that are exported: the plan's, and the first ones that sites reported."""
     evaluations: Mapping[str, events.SiteEvaluated] = field(default_factory=dict)
-    """Of the last model."""
+    """The evaluations of the last model."""
     sites: Mapping[str, Site] = field(default_factory=dict)
     failure: events.JobFailed | None = None
     last_event_at: float = 0.0

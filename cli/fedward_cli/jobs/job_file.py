@@ -155,7 +155,7 @@ class JobFile:
 
 
 def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Let a job wait for a failed hospital, unless it says otherwise: a new job would need new approvals."""
+    """Let a job wait for a failed hospital, unless it sets otherwise: a new job would need new approvals."""
     if document["kind"] != "FederatedJob" or "waitForRepair" in document["spec"]:
         return document
     return {**document, "spec": {**document["spec"], "waitForRepair": True}}

@@ -22,7 +22,7 @@ SOLVER = "solver."
 """Prefix of the tensors that only training needs."""
 
 _LEAST_VARIANCE = 1e-3
-"""Of features whose mean square is 1. A constant feature would otherwise be divided by its rounding errors."""
+"""The floor for features whose mean square is 1, so that a constant one is not divided by its rounding errors."""
 
 
 def first_head(features: int, logits: int) -> Tensors:

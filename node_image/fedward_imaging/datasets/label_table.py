@@ -121,7 +121,7 @@ class _Layout:
 
 
 def with_rows(root: Path, table: Table, scans: Sequence[Case], targets: Sequence[str]) -> list[Case]:
-    """Return the scans with what their rows say, and then a case with a fault for each row that names no scan.
+    """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
@@ -192,7 +192,7 @@ def _case_column(table: Table, index: _Index, patient: int | None, targets: set[
 
 
 def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -> Case:
-    """Return a scan with what its rows say. They may repeat and complete each other."""
+    """Return a scan with its rows' values. The rows may repeat and complete each other."""
     if not rows:
         return scan
 

@@ -12,7 +12,7 @@ _LETTERS_AFTER_NUMBER = re.compile(r"(?<=\d)[A-Za-z]{1,2}(?![A-Za-z\d])")
 _VISIT_LETTERS = ("a", "b", "c", "l", "r")
 """These count visits or name sides."""
 _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
-"""Of three characters or more, and no year or date."""
+"""A serial number has three characters or more, and is no year or date."""
 _MOST_VISITS = 20
 """Larger groups whose common name has no number are rather centres or diagnoses than patients."""
 

@@ -27,7 +27,7 @@ from fedward_imaging.dicom.text import repaired
 
 UNDEFINED_LENGTH = 0xFFFFFFFF
 PIXEL_TAGS = (0x7FE00008, 0x7FE00009, 0x7FE00010)
-"""Of 32-bit floats, 64-bit floats and integers."""
+"""The tags of pixel data as 32-bit floats, 64-bit floats and integers."""
 
 _MOST_INFLATED_BYTES = 1 << 30
 _BINARY = {"US": "H", "SS": "h", "UL": "I", "SL": "i", "FL": "f", "FD": "d"}

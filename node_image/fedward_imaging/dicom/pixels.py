@@ -22,7 +22,7 @@ from fedward_imaging.dicom.files import Source, open_source
 from fedward_imaging.dicom.gdcm import decompress_with_gdcm
 
 MOST_PIXELS = 1 << 26
-"""Of one frame: 8,192 × 8,192. A mammogram has half as many at most."""
+"""The most pixels of one frame: 8,192 × 8,192. A mammogram has half as many at most."""
 MOST_FRAMES = 100_000
 
 _GDCM_SYNTAXES = (uid.JPEGExtended12Bit, uid.JPEGLossless, uid.JPEGLosslessSV1)

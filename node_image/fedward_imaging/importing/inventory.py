@@ -44,7 +44,7 @@ class Inventory:
         for (modality, _), kind in sorted(self.kinds.items()):
             drawn, series = counts.get(modality, (0, 0))
             counts[modality] = (drawn + kind.drawn, series + kind.series)
-        # Each ultrasound picture counts as a series, so their number says nothing.
+        # Each ultrasound picture counts as a series, so their number means nothing.
         ranks = {modality: (drawn, modality != "US", series) for modality, (drawn, series) in counts.items()}
         return [modality for modality, rank in ranks.items() if rank == max(ranks.values())]
 

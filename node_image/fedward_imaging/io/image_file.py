@@ -16,7 +16,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)
 """The shares of red, green and blue in a picture's brightness, by ITU-R BT.601."""
 MOST_VOXELS = 1 << 31
-"""Of one file, over all of its channels."""
+"""The most voxels of one file, over all of its channels."""
 
 _MILLIMETRES = {
     1e3: ("m", "meter", "metre"),

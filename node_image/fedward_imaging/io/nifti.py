@@ -17,7 +17,7 @@ from fedward_imaging.io.image_file import ImageFile, check_size, unreadable, wit
 _UNITS = {1: 1e3, 3: 1e-3}
 """Metres and micrometres, by the lowest three bits of xyzt_units."""
 _BEST_COMPRESSION = 1032
-"""Of deflate."""
+"""The highest compression ratio that deflate can reach."""
 _CHUNK_VOXELS = 1 << 19
 
 

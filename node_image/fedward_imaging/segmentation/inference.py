@@ -37,7 +37,7 @@ MOST_LOGITS = 3 * 2**28
 _STITCHED_ON_GPU = 2**28
 """Logits. Larger tiles are put together in main memory, unless the GPU has room for them."""
 _SHARE_OF_FREE_MEMORY = 0.25
-"""Of a GPU, for the logits of a tile. The network needs the rest."""
+"""The share of a GPU's free memory that the logits of a tile may take. The network needs the rest."""
 _BLOCK_VOXELS = 64**3
 """Resampled and decided at once."""
 _BATCH_VOXELS = 2**19

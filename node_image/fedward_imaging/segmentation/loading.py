@@ -17,7 +17,7 @@ from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_protocol.plan import Plan
 
 _PREFETCHED_BYTES = 2**30
-"""Of crops that a DataLoader's workers hold in /dev/shm, which has 2 GiB in a trainer's pod by default."""
+"""The most that a DataLoader's workers hold in /dev/shm, which has 2 GiB in a trainer's pod by default."""
 _GROUP_BYTES = 2**24
 """Small crops are loaded and augmented together up to this size; a large batch in one piece would fill /dev/shm."""
 _MOST_WORKERS = 32

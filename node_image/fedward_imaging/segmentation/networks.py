@@ -38,7 +38,7 @@ NETWORKS = (
     "VNet",
 )
 _FIRST_LOGIT = -3.0
-"""Of each region. Most voxels are background, and steps that only learn this would disturb a pretrained encoder."""
+"""Each region's first logit. Steps that only learn that most voxels are background disturb a pretrained encoder."""
 
 
 def build_network(plan: Plan) -> torch.nn.Module:

@@ -10,7 +10,7 @@ from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import implied_normalization
 
 OVERLAP = 0.5
-"""Of neighbouring windows in prediction; they are blended with Gaussian weights."""
+"""The overlap of neighbouring windows in prediction; they are blended with Gaussian weights."""
 
 Step: TypeAlias = tuple[str, dict[str, Any]]
 

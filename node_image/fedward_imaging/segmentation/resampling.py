@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.boxes import Box, intersection, relative, shape_of, whole
 
 _DECIMALS = 4
-"""Of voxel indices; what differs less is a rounding error of the affines."""
+"""The decimal places of voxel indices; what differs less is a rounding error of the affines."""
 
 
 def source_box(box: Box, matrix: NDArray[np.float64], shape: Sequence[int]) -> Box:

@@ -22,7 +22,7 @@ Arrays: TypeAlias = Mapping[str, NDArray[Any]]
 LIMIT = "FEDWARD_CACHE_BYTES"
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
 _EVICTION_SHARE = 0.2
-"""Of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
+"""The share of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
 _MEMORY_SHARE = 0.25
 _ALIGNMENT = 64
 

@@ -65,7 +65,7 @@ class Outgoing:
         self._metrics = metrics
         self._allowance = Allowance.of_token(token, plan)
         self._request: _Request | None = None
-        self._round = 0  # on which the hub has told the site to work
+        self._round = 0  # which the hub has requested from the site
         self._progress_limit = _ProgressLimit()
 
     def follow(self, instruction: pb.HubMessage) -> None:

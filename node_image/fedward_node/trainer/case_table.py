@@ -12,7 +12,7 @@ from fedward_protocol.scores.known_metrics import by_relevance, is_error
 from fedward_protocol.spreadsheets import csv_text
 
 _ERROR = "label_error"
-"""Of a classifier: the largest distance between a probability and its label."""
+"""A classifier's column: the largest distance between a probability and its label."""
 
 
 def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> bytes:

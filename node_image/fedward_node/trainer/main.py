@@ -30,7 +30,7 @@ from fedward_protocol.reasons import Reason, RefusedError, describe
 EXIT_REFUSED = 4
 """The site was refused for good, or cannot take part; starting again would not help."""
 EXIT_FRESH_POD = 5
-"""The program keeps crashing in this pod. The hub is not told, because the operator starts another."""
+"""The program keeps crashing in this pod. This is not reported to the hub, because the operator starts another."""
 EXIT_STOPPED = 128 + signal.SIGTERM
 
 _FORMATS: tuple[str, ...] = get_args(Data.model_fields["format"].annotation)

@@ -104,7 +104,7 @@ class Result:
     delta: float = 0.0
     scores: CaseScores | None = field(default=None, kw_only=True)
     output: FileDigest | None = field(default=None, kw_only=True)
-    """Of the task's output file."""
+    """The digest and size of the task's output file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -386,7 +386,7 @@ class ProgramProcess:
 
 
 def _request_stacks(connection: asyncio.StreamWriter) -> None:
-    """Signal the process at the other end, which is not our child under torchrun. Only Linux says which one it is."""
+    """Signal the process at the other end, which is not our child under torchrun. Only Linux reports its id."""
     if sys.platform == "linux":
         with contextlib.suppress(OSError):
             credentials = connection.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)

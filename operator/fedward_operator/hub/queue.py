@@ -1,8 +1,8 @@
 """Decide when a job is released to its sites, and which of their trainers it needs. Nothing here reads or writes.
 
 A job is released once a quorum has admitted it, and all sites serve released jobs in that order (`site/queue.py`).
-A job keeps a site's slot only while a quorum is training or the aggregator awaits that site's work. So whoever holds a
-slot advances, and the job that was released first gets every slot that it can use.
+A job keeps a site's slot only while a quorum is training or the aggregator awaits that site's work. So a job that
+holds a slot advances, and the job that was released first gets every slot that it can use.
 """
 
 from __future__ import annotations

@@ -222,7 +222,7 @@ def _site_state(
     site_job = seen.site_jobs.get(name)
     if site_job is not None and site_job.answered == site_job.attempt:
         state, reason, message = site_job.state, site_job.reason, site_job.message
-    # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason says more.
+    # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason is more exact.
     has_no_slot = (
         state in ("Waiting", "Queued", "NodeUnreachable") and progress is not None and progress.state == "Lost"
     )

@@ -109,7 +109,7 @@ def _order(candidate: Candidate) -> str:
 
 def _rank(candidate: Candidate, demand: Demand) -> tuple[int, bool, str, str, str]:
     """Return the key by which jobs get slots, the smallest first."""
-    # Without the hub's turns nothing says whether an earlier job could advance, so it displaces no trainer.
+    # Without the hub's turns nothing shows whether an earlier job could advance, so it displaces no trainer.
     keeps_slot = candidate.has_trainer and (demand is not Demand.NEEDED or candidate.turn is None)
     requeued = candidate.status.get("requeued") or {}
     order = max(_order(candidate), requeued.get("behind", ""))

@@ -11,7 +11,7 @@ from functools import lru_cache
 MOST_TARGETS = 32
 MOST_CLASSES = 64
 LONGEST_NAME = 64
-"""Of a target or a class, in characters."""
+"""The longest name of a target or a class, in characters."""
 
 Wanted = Mapping[str, Sequence[str]]
 """The classes of each target of a job. Without classes, a target has those that the data set has."""

@@ -20,7 +20,7 @@ KEY_FILE = "cohort-key"
 """The name of the site's key, beside a trainer's job token."""
 KEY_NBYTES = 32
 MOST_NBYTES = 64 << 20
-"""Of a stored cohort: several hundred thousand cases."""
+"""The largest stored cohort: several hundred thousand cases."""
 
 Part = Literal["training", "validation", "test", "unused"]
 """Unused cases were there at the start, but unreadable, a copy, or left out by the data set's own split."""

@@ -43,7 +43,7 @@ class Problem(StrEnum):
     AFFINE_MISMATCH = Reason.AFFINE_MISMATCH.value
     CASE_UNREADABLE = Reason.CASE_UNREADABLE.value
     FOLDER_UNREADABLE = "FolderUnreadable"
-    """Of a folder, whose number of cases is unknown."""
+    """A folder cannot be read, so its number of cases is unknown."""
 
 
 class Obstacle(StrEnum):
@@ -53,7 +53,7 @@ class Obstacle(StrEnum):
     DATASET_FORMAT_UNKNOWN = Reason.DATASET_FORMAT_UNKNOWN.value
     DATASET_UNREADABLE = Reason.DATASET_UNREADABLE.value
     MALFORMED = Reason.MALFORMED.value
-    """Of split.json."""
+    """split.json is malformed."""
 
 
 class Inspection(BaseModel):

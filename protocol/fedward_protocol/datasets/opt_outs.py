@@ -66,7 +66,7 @@ def read_opt_outs(root: Path) -> OptOuts:
 
 
 def _names_in(line: str) -> frozenset[str]:
-    """Return a line as a whole, and each of its cells. One that is a date names nobody, and does no harm."""
+    """Return a line as a whole, and each of its cells. One that is a date names no patient, and does no harm."""
     if line.lstrip().startswith("#"):
         return frozenset()
     cells = re.split(r"[,;\t]", re.split(r"\s#", line.strip())[0])

@@ -23,7 +23,7 @@ Millimetres = Annotated[float, Field(gt=0, le=100)]
 
 RegionName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")]
 Axis = Annotated[int, Field(ge=0, le=2)]
-"""Of a volume: 0 left to right, 1 posterior to anterior, 2 inferior to superior. Of a 2D image: 0 across, 1 down."""
+"""A volume's axes: 0 left to right, 1 posterior to anterior, 2 inferior to superior. In 2D: 0 across, 1 down."""
 
 
 class Frozen(BaseModel):

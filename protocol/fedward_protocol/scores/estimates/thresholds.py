@@ -47,7 +47,7 @@ def choose_thresholds(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, flo
 
 
 def at_threshold(histogram: Histogram, threshold: float) -> Histogram:
-    """Count the right decisions anew, for cases that are called positive from a probability upwards.
+    """Count the right decisions again, for cases that are called positive from a probability upwards.
 
     If a site has merged cases on both sides of the threshold into one cell, they are divided by proportion.
     """

@@ -1,4 +1,4 @@
-"""What a site's statistics say about its classes, and what they never say."""
+"""What a site's statistics contain about its classes, and what they never contain."""
 
 import json
 import subprocess

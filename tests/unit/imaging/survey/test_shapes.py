@@ -1,4 +1,4 @@
-"""What the statistics say about the shape of labels."""
+"""What the statistics contain about the shape of labels."""
 
 import numpy as np
 import pytest
