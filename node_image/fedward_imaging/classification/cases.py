@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 import fedward
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
-from fedward_imaging.classification.pictures import pictures_of
+from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case, T
 from fedward_imaging.datasets.dataset import Split
 from fedward_imaging.datasets.examples import Example, load_examples
@@ -44,7 +44,7 @@ def load_features(
     lock = threading.Lock()  # the backbone uses all cores by itself
 
     def keep(_: Case, scan: Scan) -> Features:
-        pictures = pictures_of(scan.image, plan)
+        pictures = pictures_of_scan(scan, plan)
         with lock:
             return store.features(pictures, compute)
 
@@ -64,13 +64,13 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
     uncached: list[Case] = []
 
     def keep(case: Case, scan: Scan) -> Pictures:
-        pictures = pictures_of(scan.image, plan)
+        pictures = pictures_of_scan(scan, plan)
         number = next(numbers)
         if int(number * plan.training.cache_rate) > int((number - 1) * plan.training.cache_rate):
             if read := cache.keep({"pictures": pictures.numpy()}):
                 return lambda: torch.from_numpy(read()["pictures"])
             uncached.append(case)
-        return lambda: pictures_of(read_images(case, wanted_channels(plan.data)).image, plan)
+        return lambda: pictures_of_scan(read_images(case, wanted_channels(plan.data)), plan)
 
     split = _load(job.folders, plan, keep, threads, is_external=plan.is_external(job.site))
     if uncached:

@@ -7,6 +7,7 @@ import torch
 from numpy.typing import NDArray
 from torch.nn import functional
 
+from fedward_imaging.datasets.scans import Images, Scan
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import default_normalization
@@ -17,8 +18,14 @@ _CONTRAST = 0.226
 """Mean and standard deviation of ImageNet's photographs, to which standardised channels are scaled."""
 
 
+def pictures_of_scan(scan: Scan | Images, plan: Plan) -> torch.Tensor:
+    """Return `pictures_of` a scan. A single slice of CT or MR gives the same as a viewer's PNG of it."""
+    is_upside_down = scan.is_turned and scan.image.shape[3] == 1
+    return pictures_of(scan.image[:, ::-1, ::-1] if is_upside_down else scan.image, plan)
+
+
 def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
-    """Scale, cut and resize an image (channels, X, Y, Z) on RAS axes.
+    """Scale, cut and resize an image (channels, X, Y, Z): a volume on RAS axes, or a picture as columns and rows.
 
     Returns:
         float16 (slices, channels, height, width), from 0 to 1. A 2D image is one slice.

@@ -15,7 +15,7 @@ from fedward_imaging.classification.backbone import is_published
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
 from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.network import Network
-from fedward_imaging.classification.pictures import lacks_eight_bits, normalizations, pictures_of
+from fedward_imaging.classification.pictures import lacks_eight_bits, normalizations, pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.layouts import wanted_channels
 from fedward_imaging.datasets.notices import FINDINGS
@@ -86,7 +86,7 @@ class Predictor:
         """
         scan = read_images(case, wanted_channels(self._plan.data))
         warnings = [*_unlike_training(scan.image, self._plan), *(FINDINGS[code][0] for code in sorted(scan.findings))]
-        logits = self._logits(pictures_of(scan.image, self._plan))
+        logits = self._logits(pictures_of_scan(scan, self._plan))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]

@@ -31,6 +31,7 @@ class Scan:
         affine: voxel indices to millimetres, 4 × 4.
         legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
         findings: what deserves a warning.
+        is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
     """
 
     image: NDArray[np.float32]
@@ -38,6 +39,7 @@ class Scan:
     affine: Affine
     legend: Labels = field(default_factory=dict)
     findings: frozenset[NoticeCode] = frozenset()
+    is_turned: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +51,10 @@ class Images:
     grid: Grid
     findings: frozenset[NoticeCode] = frozenset()
 
+    @property
+    def is_turned(self) -> bool:
+        return self.grid.is_turned
+
 
 def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
     """Read a case's images and labels. For classification, the label map is empty.
@@ -59,7 +65,7 @@ def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
     if folder.targets:
         images = read_images(case, channels)
         labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
-        return Scan(images.image, labels, images.affine, findings=images.findings)
+        return Scan(images.image, labels, images.affine, findings=images.findings, is_turned=images.is_turned)
     return with_images(read_label_map(case, folder.labels, folder.undrawn), case, channels)
 
 

@@ -43,6 +43,11 @@ class Grid:
         affine: Affine = self.affine @ _orientations.inv_ornt_aff(self._orientation(), self.shape)
         return affine
 
+    @property
+    def is_turned(self) -> bool:
+        """Whether `to_ras` changes the first two axes: those of a CT slice, but not of a picture or a radiograph."""
+        return not np.allclose(self.ras_affine[:3, :2], self.affine[:3, :2])
+
     def to_ras(self, values: NDArray[Any]) -> NDArray[Any]:
         """Return a view on the closest RAS axes. A single slice has Z = 1, whatever its plane."""
         return np.asarray(_orientations.apply_orientation(values, self._orientation()))

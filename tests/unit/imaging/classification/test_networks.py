@@ -4,10 +4,16 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from hack.dicom_files import write_series
+from PIL import Image
 from tests.unit.imaging.classification.factories import DIAGNOSIS, SHAPE, classifier_plan, published_backbone
 
+from fedward_cli.prediction.dicom_inputs import find_dicom
+from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
+from fedward_imaging.datasets.cases import Case, Folder, Volume
 from fedward_imaging.datasets.examples import Example
+from fedward_imaging.datasets.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = pytest.mark.torch
@@ -41,6 +47,26 @@ def test_a_picture_arrives_upright_and_visible_whatever_its_depth(factor):
     )
 
     assert np.allclose(pictures[0, 0], shown / 255, atol=1e-3)
+
+
+@pytest.mark.parametrize(
+    "orientation",
+    [[1, 0, 0, 0, 1, 0], [1, 0, 0, 0, 0, -1], [0, 1, 0, 0, 0, -1]],
+    ids=["axial", "coronal", "sagittal"],
+)
+def test_a_slice_in_dicom_arrives_like_a_png_of_it(orientation, tmp_path):
+    from fedward_imaging.classification.pictures import pictures_of_scan
+
+    plan = classifier_plan(patch=[28, 14], normalization=EIGHT_BITS)
+    shown = np.random.default_rng(0).integers(0, 256, (14, 28), np.uint8)
+    Image.fromarray(shown).save(tmp_path / "slice.png")
+    write_series(tmp_path / "export", shown.T, modality="MR", ImageOrientationPatient=orientation)
+    ((_, series),) = find_dicom([tmp_path / "export"], plan, None).cases
+
+    for case in (Case("slice", {"image": Volume(tmp_path / "slice.png")}, None), as_files(series, tmp_path)[0]):
+        in_training = read_case(Folder("table", (case,), ("image",), {}, targets=("diagnosis",)), case, ["image"])
+        for scan in (in_training, read_images(case, ["image"])):
+            assert np.allclose(pictures_of_scan(scan, plan)[0, 0], shown / 255, atol=1e-3)
 
 
 def test_a_volume_gives_evenly_spaced_slices_of_its_part_that_shows_anything():
