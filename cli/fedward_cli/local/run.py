@@ -98,6 +98,8 @@ def run_local(
     """
     if wrong := logs.invalid_settings(os.environ):
         raise InputError(*wrong)
+    if baselines and job.job.spec.data.targets and job.job.spec.training.differential_privacy:
+        raise InputError("--baselines: a private classifier has none; add it to a run without differential privacy")
     check_trainer_installed(job.job.spec.model, job.code)
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()

@@ -31,9 +31,13 @@ def axis_title(name: str, result: Result) -> str:
 def decisions(result: Result) -> list[str]:
     """Return a sentence for each target of a classifier: its classes, and how one of them is predicted."""
     sentences = []
-    for target in result.classification.targets if result.classification else ():
+    targets = result.classification.targets if result.classification else ()
+    for target in targets:
         if len(target.classes) != 2:
-            sentences.append(f"{target.name}: the most probable of {', '.join(target.classes)} is predicted.")
+            sentence = f"{target.name}: the most probable of {', '.join(target.classes)} is predicted."
+            if len(targets) > 1:  # the sites then score each class as a question of its own
+                sentence += " Sensitivity and specificity of a class are instead those of a probability above 0.5."
+            sentences.append(sentence)
             continue
         negative, positive = target.classes
         rule = "0.5, because the validation gave no threshold"

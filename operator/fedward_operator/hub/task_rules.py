@@ -14,6 +14,9 @@ from fedward_protocol.tasks import TaskName
 
 _Found = Iterator[tuple[str, str]]
 
+_FIRST_STEP = 3
+"""The rounds before it average the features' statistics, and then the first gradient."""
+
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
     """Check an explicit job against its task."""
@@ -44,6 +47,8 @@ def _of_classification(spec: FederatedJobSpec) -> _Found:
     yield from classifier.conflicts(model, spec.data, spec.training)
     if spec.training.penalties and isinstance(spec.aggregation, FedAvgM | FedAdam | FedYogi):
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
+    if spec.training.penalties and 0 < (spec.rounds.count or 0) < _FIRST_STEP:
+        yield "rounds.count", f"a linear head takes its first step in round {_FIRST_STEP}; give 20 for each penalty"
     if spec.evaluation.metric not in ("", *classifier.METRICS):
         yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
 

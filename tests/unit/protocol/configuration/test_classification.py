@@ -9,6 +9,7 @@ from tests.unit.protocol.configuration.factories import channel, job_spec, named
 
 from fedward_cli.errors import InputError
 from fedward_cli.local.request import Request
+from fedward_cli.local.run import run_local
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import FederatedJob, Resources
@@ -142,6 +143,7 @@ def test_colour_is_used_only_if_every_site_has_it():
         ({"training": {"patch": [200, 200]}}, "multiples of 14"),
         ({"training": {"patch": [224, 224, 8]}}, "the sites have 2D images"),
         ({"aggregation": {"algorithm": "FedAdam"}}, "has its own solver"),
+        ({"rounds": {"count": 2}}, "rounds.count: a linear head takes its first step in round 3"),
         ({"evaluation": {"metric": "dice"}}, "a classifier reports auc"),
         (
             {
@@ -169,6 +171,14 @@ def test_a_hospitals_review_names_the_classes_and_what_a_linear_head_reveals():
 
     assert "Classes: diagnosis: benign or malignant (positive)" in " ".join(dict(found.facts).values())
     assert any("mean image features of each class" in each for each in found.warnings)
+
+
+def test_baselines_of_a_private_classifier_are_refused_before_anything_trains(tmp_path):
+    private = ["training.differentialPrivacy.targetEpsilon=8"]
+    job = Request(None, [f"north={tmp_path}"], targets=["diagnosis"], overrides=private).job()
+
+    with pytest.raises(InputError, match="--baselines: a private classifier"):
+        run_local(job, tmp_path / "run", baselines=True)
 
 
 def test_a_site_of_0_2_asks_for_an_upgrade():
