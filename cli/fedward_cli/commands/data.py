@@ -37,13 +37,6 @@ def import_dicom(
     rules: Annotated[
         Path | None, typer.Option(metavar="FILE", help="Which series are channels, and which structures are labels.")
     ] = None,
-    labels: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="A CSV table of classes by patient ID or accession number.")
-    ] = None,
-    targets: Annotated[
-        list[str] | None,
-        typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
-    ] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only list series and structures, as a draft of the rules.")
     ] = False,
@@ -62,6 +55,13 @@ def import_dicom(
     token_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its bearer token.")] = None,
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
     retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
+    labels: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="A CSV table of classes by patient ID or accession number.")
+    ] = None,
+    targets: Annotated[
+        list[str] | None,
+        typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
+    ] = None,
 ) -> None:
     """Turn DICOM with contours or a table of classes into a data set. Exits with 1 if something is not imported.
 
@@ -93,10 +93,10 @@ def check(
     ] = None,
     html_cases: Annotated[int, typer.Option(min=1, help="Cases of each data set on that page.")] = 12,
     strict: Annotated[bool, typer.Option("--strict", help="Exit with 1 on warnings too.")] = False,
-    targets: Targets = None,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
+    targets: Targets = None,
 ) -> None:
     """Show what a data set holds, what is wrong with it, and what to do. Exits with 1 if a case cannot be used."""
     from fedward_cli.data.check import check_folders
@@ -129,10 +129,10 @@ def split(
     ] = None,
     test: Annotated[float, typer.Option(metavar="SHARE", help="Share of all patients to hold out in OUT/test.")] = 0.0,
     seed: Annotated[int, typer.Option(help="Another seed gives another split.")] = 0,
-    targets: Targets = None,
     layout: Layout = "auto",
     patient_pattern: PatientPattern = None,
     threads: Threads = 2,
+    targets: Targets = None,
 ) -> None:
     """Copy a data set into simulated hospitals, with all cases of a patient at one site."""
     from fedward_cli.data.split import split_dataset

@@ -74,8 +74,12 @@ class Statistics(Frozen):
     sided_axes: tuple[Axis, ...] = Field(
         (), max_length=3, description="Axes along which two labels of similar size keep their order, as kidneys do"
     )
+    # With a default in the schema, the API server would add the field, and an operator of 0.2 would refuse it.
     targets: tuple[TargetStatistics, ...] = Field(
-        (), max_length=MOST_TARGETS, exclude_if=lambda targets: not targets, description="What can be classified"
+        default_factory=tuple,
+        max_length=MOST_TARGETS,
+        exclude_if=lambda targets: not targets,
+        description="What can be classified",
     )
 
     def target(self, name: str) -> TargetStatistics | None:

@@ -11,7 +11,7 @@ from tests.unit.node.trainer import program_agent as agent
 
 pytestmark = pytest.mark.torch
 
-TRAINING = {"localSteps": 60, "optimizer": {"lr": 0.03}, "loss": "DiceCE", "mirror": []}
+TRAINING = {"localSteps": 120, "optimizer": {"lr": 0.03}, "loss": "DiceCE", "mirror": []}
 
 
 def train(plan, data, folder):

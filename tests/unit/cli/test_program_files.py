@@ -57,7 +57,7 @@ def test_what_cannot_travel_is_refused(save, files, pattern, message):
 
 def test_saving_warns_of_packages_downloads_and_files(save):
     code = b"""
-import json, yaml, timm.data, helper
+import json, yaml, timm, lightning.fabric, helper
 try:
     import wandb
 except ImportError:
@@ -69,7 +69,7 @@ open(HERE / "conf" / "a.yaml")
     files = {"train.py": PROGRAM + code, "helper.py": b"from peft import x", "conf/a.yaml": b""}
     file, packages, download = save(files).splitlines()
     assert file.endswith("--include conf/a.yaml")
-    assert "lacks peft, timm;" in packages
+    assert "lacks lightning, peft;" in packages
     assert download.startswith("warning: timm.create_model() may download")
     assert b"include" not in saved().canonical()
     assert save(files, "--include=conf", f"--set=image=example.org/own@sha256:{'0' * 64}") == ""

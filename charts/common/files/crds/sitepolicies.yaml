@@ -1186,7 +1186,6 @@ spec:
                             targets:
                               type: array
                               description: What can be classified
-                              default: []
                               maxItems: 32
                               items:
                                 type: object
