@@ -32,7 +32,7 @@ from bench.hospitals import hold_out_test_patients
 from bench.paper import read_plan
 from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
-from fedward_imaging.classification.pictures import pictures_of
+from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.datasets.examples import load_examples
 from fedward_imaging.training.pretrained import find_weights
@@ -172,7 +172,7 @@ class Study:
         def keep(case, scan):
             name = next(iter(case.files)).name
             if name not in self._features:
-                self._features[name] = self._compute(pictures_of(scan.image, plan))
+                self._features[name] = self._compute(pictures_of_scan(scan, plan))
             return self._features[name]
 
         split = load_examples(site, plan.data, plan.data.wanted_classes, plan.seed, keep, is_external=is_external)
