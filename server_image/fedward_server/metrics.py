@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
+from fedward_protocol.scores.known_metrics import direction_of
 from fedward_protocol.scores.shown_metrics import IN_A_SCRAPE, most_important
 from fedward_server import events
 from fedward_server.connections import Connection, Connections
@@ -56,6 +57,10 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
         ("metric",),
     ),
     "score_direction": ("1 if a higher score is better, -1 if a lower one is", ()),
+    "metric_direction": (
+        "1 if a higher value of a metric is better, -1 if a lower one is; absent if unknown",
+        ("metric",),
+    ),
     "site_connected": ("1 while the site attends, 0 while it does not", _SITE),
     "site_state": ("1 for the state that the site is in; the others are absent", ("site", "state")),
     "site_last_seen_timestamp_seconds": (
@@ -128,6 +133,9 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
     yield "quorum", (), plan.rounds.quorum
     for metric, value in state.scores.items():
         yield "metric", (metric,), value
+        selects = metric == plan.evaluation.metric
+        if direction := plan.evaluation.direction if selects else direction_of(metric, plan.data.regions or ()):
+            yield "metric_direction", (metric,), -1 if direction == "minimize" else 1
     yield "score_direction", (), -1 if plan.evaluation.direction == "minimize" else 1
     if state.best_score is not None:
         yield "best_score", (plan.evaluation.metric,), state.best_score

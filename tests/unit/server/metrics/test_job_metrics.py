@@ -63,6 +63,14 @@ def test_the_best_score_uses_the_jobs_metric_and_never_gets_worse():
     assert len(job.families()["fedward_aggregator_best_score"].samples) == 1
 
 
+def test_each_known_metric_has_its_own_direction():
+    job = SimulatedJob(metric="kappa").start()
+    names = ("kappa", "accuracy", "log_loss", "hd95_et", "volume")
+    job.submit("east", dict.fromkeys(names, (5.0, 10)))
+    job.close()
+    assert [job.sample("metric_direction", metric=name) for name in names] == [1, 1, -1, -1, None]
+
+
 def test_rounds_and_their_stages_are_timed():
     job = SimulatedJob().start()
     opened = job.now
