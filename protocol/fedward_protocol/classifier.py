@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from fedward_protocol.datasets.classes import class_name
-from fedward_protocol.plan import Data, Model, Network, Target, Training, metric_name
+from fedward_protocol.plan import Data, Model, Network, Plan, Target, Training, metric_name
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 
@@ -63,6 +63,11 @@ class ScoredClass:
 def architecture_of(model: Model) -> Architecture:
     """Return the arguments of a checked plan's network."""
     return Architecture.model_validate((model.network or Network()).args)
+
+
+def has_exact_head(plan: Plan) -> bool:
+    """Return whether a job fits a linear head with L-BFGS, whose memory is part of the model."""
+    return plan.model.is_built_in and bool(plan.training.penalties)
 
 
 def classes_of(data: Data) -> list[tuple[str, ...]]:

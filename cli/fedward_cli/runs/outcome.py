@@ -32,6 +32,7 @@ from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
 from fedward_cli.runs.observe import History
 from fedward_cli.tasks import TaskRecords, commands_of
+from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -130,7 +131,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             *missing,
             *ending.problems,
             *unchanged.of_federation(history.closed),
-            *unchanged.of_delivery(status, plan.evaluation.metric),
+            *unchanged.of_delivery(status, plan.evaluation.metric, is_exact_head=has_exact_head(plan)),
             *unmeasured,
         ),
     )

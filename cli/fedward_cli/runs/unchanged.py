@@ -19,12 +19,17 @@ def of_federation(closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
         yield _problem(rounds, remedy, None)
 
 
-def of_delivery(status: pb.JobStatus, metric: str) -> Iterator[Problem]:
+def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = False) -> Iterator[Problem]:
     """Yield a warning if the initial model is delivered, although rounds were trained."""
     if status.state == "Completed" and status.HasField("best") and status.best.round == 0 < status.latest.round:
+        remedy = "check evaluation.direction and the learning rate, or add rounds"
+        if is_exact_head:
+            remedy = (
+                "check the labels and any filters, try larger training.penalties, crop the images to the finding, "
+                "or fine-tune (--effort full)"
+            )
         detail = (
-            f"no round improved {metric}, so the delivered model is the initial one, without any training; "
-            "check evaluation.direction and the learning rate, or add rounds"
+            f"no round improved {metric}, so the delivered model is the initial one, without any training; {remedy}"
         )
         yield Problem(reason=REASON, detail=detail)
 

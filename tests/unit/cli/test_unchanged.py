@@ -13,6 +13,13 @@ def test_delivering_the_initial_model_after_training_is_a_warning(best, latest, 
     assert len(list(of_delivery(status, "auc"))) == warnings
 
 
+def test_the_remedy_for_an_untrained_linear_head_names_settings_that_it_has():
+    status = pb.JobStatus(state="Completed", best=pb.ModelRef(round=0), latest=pb.ModelRef(round=40))
+    (problem,) = of_delivery(status, "log_loss", is_exact_head=True)
+    assert "training.penalties" in problem.detail
+    assert "learning rate" not in problem.detail
+
+
 def test_the_sites_of_a_resumed_run_are_not_lost_before_they_connect(documents):
     sites = [pb.SiteStatus(name="north", state="Lost"), pb.SiteStatus(name="south", state="Lost", last_seen=5)]
     progress = of_status(documents.plan(), pb.JobStatus(state="Training", attempt=2, sites=sites))
