@@ -26,7 +26,7 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.plan import Plan, needed_metrics
-from fedward_protocol.privacy.utility import can_be_estimated, learning_warning
+from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 
@@ -77,6 +77,8 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield f"warning: {warning}"
     if job.policies and not job.needs_hub and not _missing_packages(job):
         yield from (f"warning: {each}" for each in learning_warnings(job, job.plan(), job.site_data))
+    elif job.job.spec.training.penalties and not job.needs_hub:
+        yield from (f"warning: {each}" for each in _filter_warnings(job, job.plan()))
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"
@@ -85,13 +87,21 @@ def caveats(job: JobFile) -> Iterator[str]:
 
 
 def learning_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> Iterator[str]:
-    """Yield a warning if the noise of a private job leaves little to learn; `found` saves reading the data again."""
+    """Yield a warning if noise or filters leave little to learn; `found` saves reading the data again."""
+    yield from _filter_warnings(job, plan)
     if not can_be_estimated(plan):
         return
     statistics = (found or survey_sites(job, lambda _: None)).statistics
     patients = [each.patients for site, each in statistics.items() if site in plan.training_sites]
     parameters = create_first_model(plan, job.path).trained_parameters(plan)
     if warning := learning_warning(plan, parameters, patients):
+        yield warning
+
+
+def _filter_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
+    policies = [policy for site, policy in job.policies.items() if site in plan.training_sites]
+    required = [rule for policy in policies for rule in policy.spec.privacy.required_filters]
+    if warning := filter_warning(plan, [*plan.privacy.filters, *required]):
         yield warning
 
 

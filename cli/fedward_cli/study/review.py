@@ -15,7 +15,7 @@ from fedward_node.gateway.disclosure import Allowance
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.plan import GaussianNoise, Plan, Study
 from fedward_protocol.privacy import shared_noise
-from fedward_protocol.privacy.utility import learning_warning
+from fedward_protocol.privacy.utility import filter_warning, learning_warning
 
 Row = tuple[str, str]
 
@@ -251,6 +251,8 @@ def _warnings_about_updates(subject: Subject, allowance: Allowance) -> Iterator[
         warning = learning_warning(plan, subject.parameters, [patients] * len(plan.training_sites))
         if warning:
             yield f"If the other sites have as many patients as yours, {warning}."
+    if warning := filter_warning(plan, allowance.filters):
+        yield f"With the filters that run at your site, {warning}."
     if problem := _budget_problem(subject, epsilon):
         yield problem
     if len(plan.training_sites) == 2:

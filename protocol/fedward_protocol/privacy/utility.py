@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
-from fedward_protocol.plan import Plan
+from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.plan import Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
 
 MOST_NOISE = 0.5
 """Of `noise_to_signal`. Above it, the models that were measured on real data lost much of their accuracy."""
+_LEAST_KEPT = 0.1
+"""The smallest share of an update with which a linear head was measured to keep its AUC. With 0.01 it lost it."""
 
 
 def noise_to_signal(plan: Plan, parameters: int, patients: Sequence[int]) -> float:
@@ -62,4 +65,19 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
         f"the model will probably learn little for its ε: with {parameters:,} trained parameters and about "
         f"{sum(patients):,} training patients, the noise is {ratio:,.1f} times the signal, and should be below "
         f"{MOST_NOISE:g}; train fewer parameters, or use more patients or less noise"
+    )
+
+
+def filter_warning(plan: Plan, filters: Iterable[Filter]) -> str | None:
+    """Return a warning if filters, of the job or of a site, would destroy the exact fit of a linear head."""
+    harmful = {
+        rule.name
+        for rule in filters
+        if isinstance(rule, GaussianNoise | SparseVector) or (isinstance(rule, Percentile) and rule.keep < _LEAST_KEPT)
+    }
+    if not (harmful and has_exact_head(plan) and plan.rounds.count):
+        return None
+    return (
+        f"the linear head will probably learn little, because filtering with {' and '.join(sorted(harmful))} also "
+        "changes its solver's memory; protect patients with training.differentialPrivacy instead of such a filter"
     )

@@ -5,9 +5,11 @@ import sys
 
 import pytest
 from tests import releases
+from tests.unit.operator.site.conftest import policy
 from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
 
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.plan import learning_warnings
 from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local
 from fedward_cli.study.review import review
@@ -171,6 +173,29 @@ def test_a_hospitals_review_names_the_classes_and_what_a_linear_head_reveals():
 
     assert "Classes: diagnosis: benign or malignant (positive)" in " ".join(dict(found.facts).values())
     assert any("mean image features of each class" in each for each in found.warnings)
+
+
+@pytest.mark.parametrize(
+    ("rule", "is_warned"),
+    [
+        ({"name": "gaussianNoise", "maxNorm": 1, "multiplier": 1}, True),
+        ({"name": "svt"}, True),
+        ({"name": "percentile", "keep": 0.01}, True),
+        ({"name": "percentile", "keep": 0.1}, False),
+        ({"name": "normClip", "maxNorm": 1}, False),
+    ],
+)
+def test_filters_that_destroy_a_linear_head_get_a_warning(tmp_path, rule, is_warned):
+    job = Request(None, [f"north={tmp_path}"], targets=["diagnosis"]).job()
+    head, tuned = (plan_for(hospital(), has_gpu=has_gpu, privacy={"filters": [rule]}) for has_gpu in (False, True))
+    plan = plan_for(hospital())
+    rules = policy(privacy={"requiredFilters": [rule]})
+
+    found = review(Subject(plan, plan.sites[0], rules, None, Resources(), "waits for your approval"))
+
+    assert any("solver's memory" in each for each in found.warnings) == is_warned
+    assert any("training.differentialPrivacy" in each for each in learning_warnings(job, head, None)) == is_warned
+    assert list(learning_warnings(job, tuned, None)) == []
 
 
 def test_baselines_of_a_private_classifier_are_refused_before_anything_trains(tmp_path):
