@@ -29,6 +29,7 @@ from fedward_protocol.plan import Plan, needed_metrics
 from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
+from fedward_protocol.scores.region_metrics import metric_names
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
 _NOT_FOR_BUNDLES = {
@@ -138,8 +139,6 @@ def notes(job: JobFile) -> list[str]:
 def _scores_left_out(spec: FederatedJobSpec) -> Iterator[str]:
     if spec.model.network is None or spec.model.auto or not spec.data.regions:
         return
-    from fedward_imaging.segmentation.scores import metric_names
-
     regions = list(spec.data.regions)
     evaluation = spec.evaluation
     has_surface_dice = bool(spec.data.test_fraction or evaluation.external_sites or evaluation.surface_tolerance)

@@ -11,8 +11,9 @@ from scipy.ndimage import binary_erosion
 from scipy.spatial import cKDTree
 
 from fedward_imaging.boxes import bounding_box
-from fedward_protocol.plan import MOST_METRICS, needed_metrics
+from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.scores.brats import is_brats
+from fedward_protocol.scores.region_metrics import metric_names
 
 Mask = NDArray[np.bool_]
 
@@ -35,7 +36,7 @@ _MEASURES: dict[str, Callable[[_Region], float]] = {
     "hd95": lambda region: region.surfaces.hd95(),
     "surface_dice": lambda region: region.surfaces.share_within(region.tolerance_mm),
 }
-"""How each metric is computed. Its direction, unit and label are in `fedward_protocol.scores.known_metrics`."""
+"""How each of `region_metrics.MEASURES` is computed. Its direction, unit and label are in `known_metrics`."""
 
 
 def score(names: Sequence[str], truth: Mask, prediction: Mask, spacing: Sequence[float]) -> dict[str, float]:
@@ -84,18 +85,6 @@ def score_regions(
         scores |= {f"{metric}_{name}": value for name, value in by_region.items()}
     wanted = metric_names(names, most, with_surface_dice=tolerance_mm is not None)
     return {name: scores[name] for name in wanted if name in scores}
-
-
-def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
-    """Return the metrics that a case can have, in a job that allows `most`."""
-    means = [metric for metric in _MEASURES if with_surface_dice or metric != "surface_dice"]
-    names = list(means)
-    if "et" in regions and len(means) + 2 * len(regions) < needed_metrics(len(regions)):
-        names.append("dice_et_present")
-    for metric in means:
-        if len(names) + len(regions) <= most:
-            names += [f"{metric}_{region}" for region in regions]
-    return names
 
 
 def dice(truth: Mask, prediction: Mask) -> float:

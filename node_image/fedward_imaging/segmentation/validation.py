@@ -16,8 +16,9 @@ from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
-from fedward_imaging.segmentation.scores import Mask, metric_names, score_regions
+from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.region_metrics import metric_names
 
 _TEST_TOLERANCE_MM = 1.0
 
