@@ -7,9 +7,10 @@ from collections.abc import Callable, Iterator, Mapping
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.evaluation_rules import Conflict
 from fedward_protocol import classifier
-from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Model
+from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Model, metric_name, needed_metrics
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.scores.region_metrics import MEASURES, metric_names
 from fedward_protocol.tasks import TaskName
 
 _Found = Iterator[tuple[str, str]]
@@ -40,6 +41,24 @@ def _of_segmentation(spec: FederatedJobSpec) -> _Found:
         yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
     elif network and network.pretrained == DINOV2_SMALL.name:
         yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+    yield from _dropped_metric(spec)
+
+
+def _dropped_metric(spec: FederatedJobSpec) -> _Found:
+    """Refuse to select the model by a region's metric that `evaluation.maxMetrics` leaves no room for."""
+    regions = list(spec.data.regions or ())
+    evaluation = spec.evaluation
+    metric = metric_name(evaluation.metric) if evaluation.metric else ""
+
+    def is_reported(most: int) -> bool:
+        return metric in metric_names(regions, most, with_surface_dice=evaluation.surface_tolerance is not None)
+
+    enough_for_all = len(MEASURES) * (len(regions) + 1) + 1
+    if is_reported(enough_for_all) and not is_reported(evaluation.most_metrics):
+        allowed = needed_metrics(len(regions))
+        cause = f"with {len(regions)} regions, {metric} is not among the {evaluation.most_metrics} metrics of a site"
+        remedy = f"set evaluation.maxMetrics to {allowed}" if is_reported(allowed) else "choose a mean, such as dice"
+        yield "evaluation.metric", f"{cause}; {remedy}"
 
 
 def _of_classification(spec: FederatedJobSpec) -> _Found:

@@ -130,3 +130,12 @@ def test_more_metrics_than_the_regions_need_are_refused():
     assert plan_of(job(["north"], data=data, evaluation={"maxMetrics": 83}), ["north"]).evaluation.most_metrics == 83
     with pytest.raises(UnresolvableError, match=r"maxMetrics.*lower it to 83"):
         plan_of(job(["north"], data=data, evaluation={"maxMetrics": 84}), ["north"])
+
+
+def test_a_metric_that_selects_the_model_must_fit_the_limit_of_metrics():
+    data = {"dataset": "brats", "regions": {f"organ{n}": [f"organ{n}"] for n in range(40)}}
+    for evaluation in ({"metric": "dice_organ7"}, {"metric": "hd95"}, {"metric": "hd95_organ7", "maxMetrics": 83}):
+        plan = plan_of(job(["north"], data=data, evaluation=evaluation), ["north"])
+        assert plan.evaluation.metric == evaluation["metric"]
+    with pytest.raises(UnresolvableError, match=r"hd95_organ7 is not among the 64 .* evaluation\.maxMetrics to 83"):
+        plan_of(job(["north"], data=data, evaluation={"metric": "hd95_organ7"}), ["north"])
