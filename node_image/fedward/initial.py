@@ -46,6 +46,12 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     try:
         load_into(model, weights if votes is None else weights | {LARGEST_COMPONENT_VOTES: votes})
     except RefusedError as refused:
+        if plan["model"].get("task") == "classification":
+            detail = (
+                f"model.initial is another classifier ({refused.detail}); {_COPY} model.network and training. "
+                "A linear head needs that job's own model.safetensors, not the one in its bundle"
+            )
+            raise RefusedError(refused.reason, detail) from refused
         if plan["model"].get("network"):
             detail = f"model.initial is another network ({refused.detail}); {_COPY} model.network"
             raise RefusedError(refused.reason, detail) from refused

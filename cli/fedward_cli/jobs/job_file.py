@@ -6,7 +6,7 @@ import functools
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from itertools import pairwise
 from pathlib import Path
@@ -23,6 +23,7 @@ from fedward_cli.results import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.defaults import with_defaults_of
+from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
@@ -210,7 +211,25 @@ def load_job(
     loaded = JobFile(path, job, tuple(sites.values()), policies, _code(path, job, config_maps), tuple(documents))
     if loaded.weights and not loaded.weights.is_file():
         raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
-    return loaded
+    return _with_earlier_classes(loaded)
+
+
+def _with_earlier_classes(loaded: JobFile) -> JobFile:
+    """Match a classifier's classes with those of `model.initial`, if its run, bundle or receipt lies beside it."""
+    if loaded.weights is None or not loaded.job.spec.data.targets:
+        return loaded
+    from fedward_cli.prediction.model import targets_of
+
+    try:
+        job = with_classes_of(loaded.job, targets_of(loaded.weights))
+    except UnresolvableError as error:
+        raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings)) from error
+    data = job.spec.data.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
+    documents = tuple(
+        each | {"spec": each["spec"] | {"data": data}} if each["kind"] == "FederatedJob" else each
+        for each in loaded.documents
+    )
+    return replace(loaded, job=job, documents=documents)
 
 
 def _documents(

@@ -17,7 +17,7 @@ from fedward_cli.results import parse
 from fedward_cli.runs.folder import Folder
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, Target
 
 _WEIGHTS = "models/model.safetensors"
 
@@ -72,6 +72,18 @@ def open_model(path: Path) -> TrainedModel:
     if not model.weights.is_file():
         raise InputError(f"{model.weights}: is missing; let the run finish, or copy its whole folder")
     return model
+
+
+def targets_of(weights: Path) -> tuple[Target, ...]:
+    """Return the targets of the classifier whose delivered weights these are; none if no file beside them has them."""
+    run = Folder(weights.parent)
+    try:
+        if weights.name == MODEL and _has_plan(run):
+            return run.read_plan().data.targets or ()
+        is_in_bundle = weights.match(_WEIGHTS) and (weights.parent.parent / DESCRIPTION).is_file()
+        return _find(weights.parent.parent if is_in_bundle else weights).plan.data.targets or ()
+    except InputError:
+        return ()
 
 
 def _find(path: Path) -> TrainedModel:

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from pydantic import ValidationError
+
 from fedward_autoconfig import Choice
 from fedward_operator import conditions, naming
 from fedward_operator.api.common import API_VERSION, Metadata
@@ -20,6 +22,7 @@ from fedward_operator.api.job import (
 )
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
 from fedward_operator.hub.children import Owner, child_manifest
+from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import FieldError, UnresolvableError, code_of, configured, resolve, selected_sites
 from fedward_operator.hub.statistics import shared_data
@@ -27,7 +30,7 @@ from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Plan, Target
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.plan.model import RESNET_UNET
 
@@ -142,6 +145,7 @@ class Planner:
         job = FederatedJob(api_version=API_VERSION, kind="FederatedJob", metadata=metadata, spec=spec)
         labels = {site.name: site.labels for site in self._caches.sites.values()}
         try:
+            job = with_classes_of(job, await self._earlier_targets(owner, spec))
             sites = selected_sites(job, labels)
             heartbeats = self._heartbeats(training_sites(sites, spec.evaluation))
             shared = shared_data(spec.data.dataset, heartbeats)
@@ -188,6 +192,19 @@ class Planner:
             return Problem("InitialModelMissing", f'the job "{source.job}", whose model this one starts from, {how}')
         digest = source.sha256 or (status.get("model") or {}).get("sha256")
         return digest or Problem("InitialModelMissing", f'the job "{source.job}" ended without a model')
+
+    async def _earlier_targets(self, owner: Owner, spec: FederatedJobSpec) -> tuple[Target, ...]:
+        """Return the targets of the job that a classifier starts from; none if its plan is gone or unreadable."""
+        earlier = spec.model.initial.job if spec.model.initial else None
+        if earlier is None or not spec.data.targets:
+            return ()
+        found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(earlier))
+        if found is None:
+            return ()
+        try:
+            return Plan.parse((found.get("data") or {}).get("plan.json", "").encode()).data.targets or ()
+        except ValidationError:
+            return ()
 
     def _starts_from_resnet(self, owner: Owner, spec: FederatedJobSpec) -> bool:
         """Return whether the job continues from one for which `model.auto` chose a ResNetUNet."""
