@@ -28,6 +28,7 @@ from fedward_imaging.datasets.label_table import (
     has_table,
     possible_targets,
     read_label_table,
+    unused_column_notices,
     with_rows,
 )
 from fedward_imaging.datasets.layouts import detect_layout, find_cases
@@ -74,6 +75,8 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         wanted = wanted or {_FOLDER_TARGET: ()}
         cases = _in_folders(root, folder, wanted)
     cases, notices = _with_wanted_classes(cases, wanted)
+    if table:
+        notices += unused_column_notices(table, cases)
     if not any(case.side == VALIDATION for case in cases):
         cases = [replace(case, side=None) if case.side == TRAINING else case for case in cases]
     return replace(

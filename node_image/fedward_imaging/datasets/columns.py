@@ -17,6 +17,9 @@ PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){_NUMBER}?|pid|mrn
 ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
 SPLIT = re.compile("split")
 _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
+PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|case)(s?name|{_NUMBER})?")
+PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
+"""These two get only a warning, because such a column can also mean something else."""
 
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets import columns
-from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.split_files import side_named
 from fedward_imaging.datasets.tables import Row, Table, read_table
@@ -18,6 +18,7 @@ from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 TABLE = "labels.csv"
@@ -148,6 +149,28 @@ def with_rows(root: Path, table: Table, scans: Sequence[Case], targets: Sequence
         stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail))
         cases.append(_described(table, layout, stray, [row]))
     return cases
+
+
+def unused_column_notices(table: Table, cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn about columns that seem to give the patients or the split that the cases lack, without quoting the table."""
+    names = [case.name for case in cases if case.lines]
+
+    def has_groups(role: re.Pattern[str]) -> bool:
+        sizes = (
+            len({caseless(cell) for cell in table.values(each) if cell}) for each in columns.columns_with(table, role)
+        )
+        return any(1 < size < len(names) for size in sizes)
+
+    notices: tuple[Notice, ...] = ()
+    if not any(case.patient for case in cases) and has_groups(columns.PERHAPS_PATIENT):
+        message = "cases may fall on both sides of the split, because a column that seems to name patients is not used"
+        remedy = f'If a column of {TABLE} names the patients, rename it to "patient".'
+        notices += notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
+    if not any(case.side for case in cases) and has_groups(columns.PERHAPS_SPLIT):
+        message = "cases are split by Fedward, because a column that seems to give a split or folds is not used"
+        remedy = f'To keep that split, give train, val or test in a column "split" of {TABLE}.'
+        notices += notice_about(names, NoticeCode.SPLIT_NOT_APPLIED, message, remedy)
+    return notices
 
 
 def _layout(table: Table, index: _Index, targets: Sequence[str]) -> _Layout:

@@ -1,0 +1,28 @@
+"""Columns of labels.csv that seem to give patients or a split, but are not named for that."""
+
+import pytest
+from tests.unit.imaging.datasets.classified_sites import site
+
+from fedward_imaging.datasets.classified import find_classified
+
+PEOPLE = ["Meier", "Meier", "Khan", "Khan"]
+SIDES = ["train", "train", "val", "val"]
+
+
+@pytest.mark.parametrize(
+    ("columns", "codes"),
+    [
+        ({"PatientName": PEOPLE}, ["SamePatientSuspected"]),
+        ({"case_id": PEOPLE}, ["SamePatientSuspected"]),
+        ({"case_id": list("wxyz")}, []),
+        ({"PatientName": PEOPLE, "patient": list("wwxx")}, []),
+        ({"Set": SIDES}, ["SplitNotApplied"]),
+        ({"fold": list("0011")}, ["SplitNotApplied"]),
+        ({"fold": list("0011"), "split": SIDES}, []),
+    ],
+)
+def test_such_a_column_gets_a_warning_that_does_not_quote_the_table(tmp_path, columns, codes):
+    notices = find_classified(site(tmp_path, diagnosis=list("abab"), **columns), {"diagnosis": ()}).notices
+
+    assert [each.code for each in notices] == codes
+    assert not any(word in each.message + each.remedy for each in notices for word in ("PatientName", "Meier"))
