@@ -7,7 +7,9 @@ from datetime import timedelta
 import pytest
 from tests.unit.operator.hub.factories import KEY, NOON, SITES, UID, SimulatedJob, aggregator, progress, site_jobs, spec
 from tests.unit.operator.made_up_statistics import statistics
+from tests.unit.protocol.configuration.test_classification import hospital, plan_for
 
+from fedward_operator import naming
 from fedward_operator.conditions import StatusWriter, find
 from fedward_operator.hub import resources
 from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
@@ -216,3 +218,25 @@ def test_the_status_has_every_score_of_512_regions_and_the_overall_ones_of_each_
     assert job.status["metrics"] == metrics
     of_site = job.status["sites"][0]["metrics"]
     assert (len(of_site), of_site["dice"], of_site["hd95"]) == (64, 0.75, 2.0)
+
+
+@pytest.mark.parametrize("classes", [None, ["benign", "malignant"]])
+async def test_a_classifier_has_the_class_order_of_the_job_that_it_starts_from(hub, classes):
+    earlier = plan_for(hospital(), data={"targets": [{"name": "diagnosis", "classes": ["malignant", "benign"]}]})
+    document = earlier.model_dump(mode="json", by_alias=True, exclude_none=True)
+    files = {"plan.json": earlier.canonical().decode()}
+    hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
+    status = {"conditions": [{"type": "Completed", "status": "True"}], "model": {"sha256": "e" * 64}}
+    hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
+    for site in SITES:
+        join(hub, site)
+    model = {"network": document["model"]["network"], "initial": {"job": "earlier"}}
+    data = document["data"] | {"targets": [{"name": "diagnosis", "classes": classes}]}
+
+    _, *made = await settle(hub, spec(model=model, data=data, training=document["training"], rounds={"count": 0}))
+
+    if classes:
+        assert made == []
+        assert "would misread its outputs" in find(hub.api.status["conditions"], "Admitted")["message"]
+    else:
+        assert json.loads(made[0])["data"]["targets"][0]["classes"] == ["malignant", "benign"]
