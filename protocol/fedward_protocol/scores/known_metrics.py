@@ -28,6 +28,7 @@ class Metric:
         unit: empty for a pure number.
         digits: decimal places in tables.
         synonyms: other words for it in the names that programs choose.
+        region_rank: from 1, its place among the measures of each region in the built-in segmentation; 0 for others.
     """
 
     name: str
@@ -37,18 +38,19 @@ class Metric:
     unit: str = ""
     digits: int = 3
     synonyms: tuple[str, ...] = ()
+    region_rank: int = 0
 
 
 METRICS = (
-    Metric("dice", "Dice", "maximize", _SHARE),
-    Metric("surface_dice", "surface Dice", "maximize", _SHARE),
+    Metric("dice", "Dice", "maximize", _SHARE, region_rank=1),
+    Metric("surface_dice", "surface Dice", "maximize", _SHARE, region_rank=3),
     Metric("auc", "AUC", "maximize", synonyms=("auroc", "rocauc")),
     Metric("iou", "IoU", "maximize"),
     Metric("sensitivity", "sensitivity", "maximize"),
     Metric("specificity", "specificity", "maximize"),
     Metric("accuracy", "accuracy", "maximize", _SHARE, synonyms=("acc",)),
     Metric("f1", "F1", "maximize"),
-    Metric("hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2, synonyms=("hausdorff",)),
+    Metric("hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2, synonyms=("hausdorff",), region_rank=2),
     Metric("mae", "MAE", "minimize"),
     Metric("mse", "MSE", "minimize"),
     Metric("rmse", "RMSE", "minimize"),

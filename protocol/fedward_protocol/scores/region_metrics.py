@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedward_protocol.plan import MOST_METRICS, needed_metrics
+from fedward_protocol.scores.known_metrics import METRICS
 
-MEASURES = ("dice", "hd95", "surface_dice")
+MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.region_rank) if each.region_rank)
 """What is measured of each region. If a job allows too few metrics, the last ones are reported only as means."""
 
 
