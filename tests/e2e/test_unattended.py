@@ -37,7 +37,8 @@ def manual_approval(federation):
 
     def change(**spec):
         for site in SITES:
-            federation.upgrade_site(site, *(f"--set=policy.{name}={value}" for name, value in spec.items()))
+            values = (f"--set=policy.{name}={value}" for name, value in spec.items())
+            federation.upgrade_site(site, *values, "--force-conflicts")  # an earlier test has patched the policy
 
     def approve(name, site):
         wait_until("it is asked", lambda: federation.site_of(name, site).get("reason") == "ApprovalPending")

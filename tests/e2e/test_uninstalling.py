@@ -19,7 +19,7 @@ KUBERNETES_OWN = {"configmap/kube-root-ca.crt", "serviceaccount/default"}
 
 
 def test_a_revoked_hospital_is_removed_from_a_running_job(federation):
-    federation.apply("leaving", rounds={"count": 2, "quorum": 2, "minSites": 2, "deadline": "10m", "grace": "5s"})
+    federation.apply("leaving", rounds={"count": 5, "quorum": 2, "minSites": 2, "deadline": "10m", "grace": "5s"})
     federation.wait_for_round("leaving", 1)
     west = partial(federation.site_of, "leaving", "west")
     wait_until("west trains", lambda: west().get("state") in ("Training", "Submitted"))
