@@ -74,7 +74,7 @@ def train(
     a rerun differs, and the losses are NaN, because they would leave without noise.
 
     Raises:
-        RefusedError: TRAINING_FAILED if the loss is no longer finite.
+        RefusedError: TRAINING_FAILED if the loss is no longer finite; never with differential privacy.
     """
     with _fastest_layout(network, plan.training):
         _train(network, cases, plan, task, checkpoint, private)
@@ -221,6 +221,7 @@ class _Stepper:
         else:
             loss = self._loss(list(crops))
             value = float(loss.detach())
+            self._count_overflow(value)
             self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
         self._scaler.step(self._optimizer)
         self._scaler.update()
@@ -236,13 +237,13 @@ class _Stepper:
         with mixed_precision(self.device, self._half):
             logits = forward(self._network, images, self._plan)
         loss: torch.Tensor = compute_loss(logits, regions, self._plan.training)
-        loss = loss + self._task.proximal_term(self._network)
-        value = float(loss.detach())
-        self._overflows = 0 if math.isfinite(value) else self._overflows + 1
+        return loss + self._task.proximal_term(self._network)
+
+    def _count_overflow(self, loss: float) -> None:
+        self._overflows = 0 if math.isfinite(loss) else self._overflows + 1
         if self._overflows > self._most_overflows:
-            detail = f"the loss became {value}; lower training.optimizer.lr, or set training.amp to false"
+            detail = f"the loss became {loss}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)
-        return loss
 
 
 def _optimizer(network: torch.nn.Module, training: Training, learning_rate: float) -> torch.optim.Optimizer:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
@@ -15,6 +16,8 @@ from fedward_protocol.plan import Plan
 
 _LEAST_NOISE = 0.05
 """Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
+
+_log = logging.getLogger(__name__)
 
 
 class DpSgd:
@@ -49,6 +52,8 @@ class DpSgd:
     def set_gradient(self, parameters: Sequence[torch.nn.Parameter], losses: Iterable[torch.Tensor]) -> None:
         """Set `grad` to the noisy mean of clipped gradients.
 
+        A gradient that is not finite counts as zero. An error would tell the hub of that one patient, without noise.
+
         Args:
             parameters: of the network.
             losses: one for each patient, computed one after the other, so that only one graph is in memory.
@@ -56,9 +61,11 @@ class DpSgd:
         sums = [torch.zeros_like(each) for each in parameters]
         for loss in losses:
             loss.backward()  # type: ignore[no-untyped-call]
-            torch.nn.utils.clip_grad_norm_(parameters, self._settings.max_grad_norm)
+            is_finite = bool(torch.nn.utils.clip_grad_norm_(parameters, self._settings.max_grad_norm).isfinite())
+            if not is_finite:
+                _log.warning("a patient's gradient is not finite and counts as zero; lower training.optimizer.lr")
             for total, each in zip(sums, parameters, strict=True):
-                if each.grad is not None:
+                if is_finite and each.grad is not None:
                     total += each.grad
                 each.grad = None
         deviation = self.noise_multiplier * self._settings.max_grad_norm

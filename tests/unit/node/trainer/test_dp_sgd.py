@@ -1,9 +1,11 @@
 """Differential privacy for patients: the step, its cost, and the built-in program that uses it."""
 
 import math
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
@@ -40,6 +42,34 @@ def gradient(private, features, size=2):
 def test_each_patients_gradient_is_clipped_before_the_sum():
     # Only the first has a norm above 1: (3, 4) / 5. A step has two of three patients on average.
     assert gradient(without_noise(), FEATURES) == pytest.approx(np.array([0.6 + 0.3, 0.8 + 0.4 + 0.5]) / 2, abs=1e-5)
+
+
+@pytest.mark.parametrize("value", [math.nan, math.inf])
+def test_a_gradient_that_is_not_finite_counts_as_zero(value):
+    assert gradient(without_noise(), [[value, 1.0], [0.3, 0.4]]) == pytest.approx([0.15, 0.2])
+
+
+def test_a_model_that_overflows_on_patients_ends_no_round(tmp_path):
+    import torch
+
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.training import train
+    from fedward_imaging.training.checkpoint import Checkpoint
+    from fedward_node.trainer.programs.dp_sgd import DpSgd
+
+    plan = a_plan(patch=[8, 8, 8], batchSize=8, differentialPrivacy={"noiseMultiplier": 1})
+    cases = load_cases([write_dataset(tmp_path / "data", two_organs())], plan, 1).training
+    network = torch.nn.Conv3d(1, 2, 1)
+    torch.nn.init.constant_(network.weight, 3e38)
+    task = SimpleNamespace(steps=2, epochs=0, learning_rate=0.03, seed=0, stopped=False)
+    task.proximal_term = lambda _: 0.0
+    task.progress = lambda *_, **__: None
+    checkpoint = Checkpoint(tmp_path / "round.pt", "")
+
+    train(network, cases, plan, task, checkpoint, DpSgd(plan, len(cases)))
+
+    assert checkpoint.state["steps"] == 2
+    assert all(each.isfinite().all() for each in network.parameters())
 
 
 def test_without_clipping_and_noise_it_is_the_gradient_of_the_mean_loss():
