@@ -74,6 +74,18 @@ def fine_tune(
     return len(losses), sum(losses) / max(1, len(losses))
 
 
+def try_step(network: Network, plan: Plan) -> None:
+    """Compute one gradient on empty pictures, so that a GPU that is too small fails before any scan is read."""
+    device = next(network.parameters()).device
+    width, height, *slices = plan.training.patch
+    case = torch.zeros((math.prod(slices), len(plan.data.modalities), height, width), device=device)
+    network.train()
+    with mixed_precision(device, _half_precision(device, plan.training)):
+        logits = network([case] * plan.training.batch_size)
+    logits.float().sum().backward()
+    network.zero_grad(set_to_none=True)
+
+
 def cross_entropy(logits: torch.Tensor, classes: torch.Tensor, counts: Sequence[int]) -> torch.Tensor:
     """Return the mean over cases of `logistic.log_losses`."""
     total = logits.new_zeros(())

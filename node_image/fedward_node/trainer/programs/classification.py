@@ -12,7 +12,7 @@ import fedward
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.classification.cases import Features, Pictures, classes_in, load_features, load_pictures
 from fedward_imaging.classification.feature_store import FeatureStore
-from fedward_imaging.classification.fine_tuning import fine_tune
+from fedward_imaging.classification.fine_tuning import fine_tune, try_step
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.private_fit import PrivateFit
@@ -110,6 +110,8 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
             network.backbone.load_published(find_weights(DINOV2_SMALL))
         fedward.connect(network)
     network.to(device)
+    if device.type != "cpu" and plan.rounds.count and not plan.is_external(job.site):
+        try_step(network, plan)
     cases = load_pictures(job, plan, threads)
 
     def score(examples: Sequence[Example[Pictures]], task: fedward.Task) -> fedward.Scores:

@@ -14,7 +14,7 @@ def test_fine_tuning_runs_on_another_device():
     import torch
     from tests.unit.imaging.devices.second_device import DEVICE, SecondDevice
 
-    from fedward_imaging.classification.fine_tuning import fine_tune
+    from fedward_imaging.classification.fine_tuning import fine_tune, try_step
     from fedward_imaging.classification.inference import network_logits
     from fedward_imaging.classification.network import Network
 
@@ -30,7 +30,8 @@ def test_fine_tuning_runs_on_another_device():
     expected = work(copy.deepcopy(network))
 
     with SecondDevice():
-        found = work(network.to(DEVICE))
+        try_step(network.to(DEVICE), plan)  # it leaves nothing behind
+        found = work(network)
 
     assert np.abs(expected).max() > 0.01
     assert np.allclose(found, expected, atol=5e-3)
