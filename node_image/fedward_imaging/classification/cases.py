@@ -86,7 +86,7 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
 def _load(
     folders: Sequence[Path], plan: Plan, keep: Callable[[Case, Scan], T], threads: int, *, is_external: bool
 ) -> Split[Example[T]]:
-    """Divide each folder by itself. Only a baseline has several, whose names must then be told apart."""
+    """Divide each folder by itself. Only a baseline has several, whose names then need a prefix."""
     targets = plan.data.wanted_classes or {}
     splits = [
         load_examples(each, plan.data, targets, plan.seed, keep, threads, is_external=is_external) for each in folders
