@@ -109,7 +109,8 @@ class ResNetUNet(nn.Module):
             raise ValueError(f"the sides of a slice must be multiples of {_SIZE_MULTIPLE}")
         encoder = self.encoder
         # Convolutions are faster with the channels last, and keep the layout of their input.
-        pictures = pictures.permute(0, 2, 3, 1).contiguous().permute(0, 3, 1, 2)
+        # `contiguous` would leave a single channel as it is.
+        pictures = pictures.clone(memory_format=torch.channels_last)
         half = encoder.act(encoder.bn1(encoder.conv1(pictures)))
         quarter = encoder.layer1(encoder.maxpool(half))
         eighth = encoder.layer2(quarter)

@@ -56,6 +56,21 @@ def test_the_encoder_computes_what_torchvisions_resnet_does(published, channels,
     torch.testing.assert_close(*features, atol=1e-3, rtol=1e-3)
 
 
+@pytest.mark.parametrize("channels", [1, 3])
+def test_the_convolutions_run_with_the_channels_last(channels):
+    import torch
+
+    from fedward_imaging.segmentation.resnet_unet import ResNetUNet
+
+    network = ResNetUNet(2, channels, 2)
+    features = []
+    network.encoder.layer3.register_forward_hook(lambda _layer, _input, output: features.append(output))
+
+    network(torch.zeros(2, channels, 32, 32))
+
+    assert features[0].is_contiguous(memory_format=torch.channels_last)
+
+
 def test_a_folder_replaces_the_download_and_its_file_is_checked(published, tmp_path, monkeypatch):
     copy_weights(tmp_path)
     monkeypatch.setenv(VARIABLE, str(tmp_path))
