@@ -118,7 +118,7 @@ class Study:
         examples = [each for split in splits for each in split.training + (split.validation if with_validation else [])]
         model = make_pipeline(StandardScaler(), LogisticRegression(C=0.01, max_iter=500))
         model.fit([each.kept for each in examples], [each.classes[0] for each in examples])
-        features, classes = self._test_cases(plan)
+        features, classes = self._test_cases()
         return float(roc_auc_score(classes, model.decision_function(features)))
 
     def other_draws(self, name: str, sites: Mapping[str, Path]) -> Iterator[Row]:
@@ -131,7 +131,7 @@ class Study:
             fits.append(
                 PrivateFit(*map(np.array, columns), [each.patient for each in examples], [1], PrivateSums(plan))
             )
-        features, classes = self._test_cases(plan)
+        features, classes = self._test_cases()
         scores = []
         for _ in range(DRAWS):
             model = head.first_head(features.shape[1], 1)
@@ -158,7 +158,8 @@ class Study:
             write_labels(site, [(image.name, row["patient"], row[TARGET]) for image, row in own])
         return sites
 
-    def _test_cases(self, plan: Plan) -> tuple[np.ndarray, list[int]]:
+    def _test_cases(self) -> tuple[np.ndarray, list[int]]:
+        plan = read_plan(self.folder / "quick")  # the simulated sites have another name for the channel
         examples = [each for test in self._tests for each in self._load(test, plan, is_external=True).test]
         return np.array([each.kept for each in examples]), [each.classes[0] for each in examples]
 
