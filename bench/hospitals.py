@@ -1,7 +1,7 @@
 """The experiment of Li et al. (2019) with real institutions: together, pooled, each alone and each left out.
 
 `python -m bench hospitals DIR [OUT [ARMS [FIELD=VALUE...]]]` takes a folder with one data set for each hospital, in
-nnU-Net's layout. ARMS are shell patterns such as `federated,alone-*`. Fields such as `rounds.count=15` shorten the
+nnU-Net's layout. ARMS are shell patterns such as `plain,alone-*`. Fields such as `rounds.count=15` shorten the
 federation's training, and the other arms follow it. Run it again to resume. OUT (out/hospitals by default) gets the
 runs and `table.md`.
 """
@@ -30,10 +30,13 @@ from bench.paper import SHARING, read_plan
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Data, Plan
+from fedward_protocol.pretrained import RESNET_18
 
 TEST_SHARE = 0.25
 FEDERATED = "federated"
+PLAIN = "plain"
 DATA = Data(dataset="data")
 
 Scores = dict[str, dict[str, float]]
@@ -81,7 +84,8 @@ def hold_out_test_patients(source: Path, folder: Path) -> Path:
 
 
 def arms(sites: Mapping[str, Path], folder: Path, settings: Mapping[str, Any]) -> dict[str, Arm]:
-    found = {FEDERATED: Arm(sites, settings), "pooled": Arm({"pooled": pool(sites, folder / "pooled-data")})}
+    found = {FEDERATED: Arm(sites, settings), PLAIN: Arm(sites)}
+    found["pooled"] = Arm({"pooled": pool(sites, folder / "pooled-data")})
     found |= {f"alone-{name}": Arm({name: path}) for name, path in sites.items()}
     found[SHARING.name] = Arm(sites, settings=SHARING.settings)
     for absent in sites:
@@ -117,17 +121,21 @@ def pool(sites: Mapping[str, Path], folder: Path) -> Path:
 
 def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> dict[str, Any]:
     """Train and predict the test patients of all hospitals, or return what an earlier call stored."""
-    run = folder / name
     stored = folder / f"{name}.json"
     if not stored.exists():
-        settings = dict(arm.settings)
-        if name != FEDERATED:
-            settings |= length_of(arm, read_plan(folder / FEDERATED), sites)
-        options = [f"--site={site}={path}" for site, path in arm.sites.items()]
-        options += [f"--set={key}={json.dumps(value)}" for key, value in settings.items()]
-        seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", run)
+        images = test_images(sites, folder / "test-images")
         found = folder / "found" / name
-        cpu_seconds(*FEDWARD, "predict", run, test_images(sites, folder / "test-images"), "--out", found, "--overwrite")
+        if name == PLAIN:
+            allowed = json.loads((folder / f"{FEDERATED}.json").read_text())["seconds"]
+            seconds = cpu_seconds(
+                "-m", "bench.plain_slices", allowed, find_weights(RESNET_18), images, found, *sites.values()
+            )
+        else:
+            length = {} if name == FEDERATED else length_of(arm, read_plan(folder / FEDERATED), sites)
+            options = [f"--site={site}={path}" for site, path in arm.sites.items()]
+            options += [f"--set={key}={json.dumps(value)}" for key, value in {**arm.settings, **length}.items()]
+            seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name)
+            cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite")
         dice = {site: score(site, path.with_name("test"), found) for site, path in sites.items()}
         stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
     return json.loads(stored.read_text())
