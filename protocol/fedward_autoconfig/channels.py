@@ -12,8 +12,6 @@ from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.statistics import ChannelStatistics
 from fedward_protocol.plan import Normalization
 
-_MASKED_BELOW = 0.75
-"""Share of a scan within the box of non-zero voxels below which its background counts as removed, as in nnU-Net."""
 _NARROWEST_WINDOW = 50.0
 """Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
 
@@ -65,7 +63,7 @@ def _normalization(draft: Draft, pool: Pool, channel: Mapping[str, ChannelStatis
     reason = "no calibrated unit"
     if len(uncalibrated) < len(channel):
         reason = f"not in Hounsfield units at {show_names(uncalibrated)}"
-    if pool.nonzero_fraction < _MASKED_BELOW:
+    if pool.is_masked:
         return {"method": "nonzero"}, f"{reason}, so each scan is scaled by itself, without its empty background"
     return {"method": "zscore"}, f"{reason}, so each scan is scaled by itself"
 

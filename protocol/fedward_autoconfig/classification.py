@@ -25,7 +25,6 @@ _RGB = ["red", "green", "blue"]
 """The channels of pictures without a dataset.json. Each kind can be read as the other."""
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
-_MASKED_BELOW = 0.75
 _SECONDS_PER_PICTURE = 0.5
 """The time on a slow CPU core, for the deadline."""
 _LEAST_WEIGHT_CAP = 1024
@@ -100,7 +99,7 @@ def _normalization(name: str, pool: Pool) -> tuple[dict[str, Any], str]:
         return _SOFT_TISSUE, "CT is shown in a window for soft tissue"
     if found and pool.dimensions == 2 and all(each.lower >= 0 and 32 <= each.upper <= 255 for each in found):
         return _EIGHT_BITS, "pictures of 8 bits are shown as they are"
-    if pool.dimensions == 3 and pool.nonzero_fraction < _MASKED_BELOW:
+    if pool.dimensions == 3 and pool.is_masked:
         return {"method": "nonzero"}, "without a unit, each scan is scaled by itself, without its empty background"
     return {"method": "zscore"}, "without a unit, each scan is scaled by itself"
 

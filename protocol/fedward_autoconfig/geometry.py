@@ -68,7 +68,7 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
         if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
             reason = f"coarser than the scans' {show_size(spacing)}, so that a small patch shows enough of a scan"
             spacing = _coarsen(pool, spacing, most_voxels)
-    spacing = draft.choose("training.spacing", spacing, reason)
+    spacing = choose_spacing(draft, spacing, reason)
 
     shape = pool.shape(spacing)
     budget = "a short training on a CPU" if draft.is_quick else f"{memory_gib:g} GiB"
@@ -81,6 +81,11 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
     batch_size, reason = _batch_size(draft, pool, fitting, available)
     batch_size = draft.choose("training.batchSize", batch_size, reason)
     return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs))
+
+
+def choose_spacing(draft: Draft, spacing: list[float], reason: str) -> list[float]:
+    """Choose `training.spacing`. With `training.resize` there is none, and the spacing only sizes the patch."""
+    return spacing if draft.get("training.resize") else list(draft.choose("training.spacing", spacing, reason))
 
 
 def check_dimensions(draft: Draft, pool: Pool) -> None:

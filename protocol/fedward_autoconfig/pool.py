@@ -9,6 +9,9 @@ from itertools import accumulate
 from fedward_autoconfig.draft import ConfigurationError, show_names
 from fedward_protocol.datasets.statistics import Statistics
 
+_MASKED_BELOW = 0.75
+"""Share of a scan within the box of non-zero voxels below which its background counts as removed, as in nnU-Net."""
+
 
 @dataclass(frozen=True, slots=True)
 class Pool:
@@ -24,6 +27,11 @@ class Pool:
     @property
     def dimensions(self) -> int:
         return len(self.spacing)
+
+    @property
+    def is_masked(self) -> bool:
+        """Return whether the scans have a wide border of zeros, as after skull stripping."""
+        return self.nonzero_fraction < _MASKED_BELOW
 
     @property
     def largest_site(self) -> Statistics:

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
-from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, feature_capacity
+from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, choose_spacing, feature_capacity
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.topology import Size
 from fedward_protocol.plan.model import RESNET_UNET
@@ -59,7 +59,7 @@ def _trains_only_a_head(draft: Draft, pool: Pool) -> bool:
 
 
 def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> Geometry:
-    """Choose `model.network`, `training.spacing`, `training.patch` and `training.batchSize` of a ResNetUNet."""
+    """Choose `model.network`, the spacing or resizing, `training.patch` and `training.batchSize` of a ResNetUNet."""
     check_dimensions(draft, pool)
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
@@ -68,13 +68,18 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     if trains_only_a_head:
         _choose_private_head(draft)
 
-    spacing = draft.choose("training.spacing", *_spacing(draft, pool, plane))
+    if _resizes(draft, pool):
+        reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
+        draft.choose("training.resize", True, reason)
+    spacing = choose_spacing(draft, *_spacing(draft, pool, plane))
     shape = pool.shape(spacing)
     reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
     if any(patch[axis] % _MULTIPLE for axis in plane):
         raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
 
+    if draft.get("training.resize"):
+        shape = patch
     pixels = math.prod(patch)
     fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (_FEATURES_PER_PIXEL + outputs)))
     if not fitting and draft.get("training.batchSize") is None:
@@ -129,6 +134,18 @@ def _choose_private_head(draft: Draft) -> None:
     draft.choose("model.network.args.linear", True, reason)
     draft.choose("model.trainable", ["head.*"], reason)
     draft.choose("training.batchSize", _PRIVATE_BATCH_SIZE, "larger batches dilute the noise")
+
+
+def _resizes(draft: Draft, pool: Pool) -> bool:
+    """Return whether pictures are resized to the patch: if they fill their frames, and all labels stay visible."""
+    if pool.is_masked or any(draft.get(field) is not None for field in ("training.patch", "training.spacing")):
+        return False
+    for site in pool.sites.values():
+        step = math.sqrt(math.prod(site.extent) / _CROP_PIXELS[draft.effort])
+        thinnest = min((label.thickness for label in site.labels if label.thickness), default=math.inf)
+        if not site.is_in_pixels or (step > 1 and thinnest / step < _FEWEST_PIXELS_ACROSS):
+            return False
+    return True
 
 
 def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float], str]:

@@ -160,6 +160,7 @@ def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[st
         "data.regions": data.regions,
         "data.labelValues": data.label_values,
         "training.spacing": training.spacing,
+        "training.resize": training.resize,
         "training.activation": training.activation,
         "training.largestComponent": training.largest_component,
         "training.foregroundFraction": training.foreground_fraction,

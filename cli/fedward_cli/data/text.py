@@ -97,8 +97,7 @@ def _remedy(text: str) -> str:
 def _statistics(statistics: Statistics) -> Iterator[str]:
     dimensions = len(statistics.spacing)
     has_labels = bool(statistics.labels) or not statistics.targets
-    # PNG and JPEG store no spacing.
-    unit = "px" if statistics.spacing == (1, 1) else "mm"
+    unit = "px" if statistics.is_in_pixels else "mm"
     spacing = f"{per_axis(statistics.spacing)} {unit}"
     if statistics.fine_spacing != statistics.coarse_spacing:
         spacing += f", mostly from {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"

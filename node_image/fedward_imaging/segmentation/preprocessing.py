@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, TypeAlias
 
 from fedward_imaging.datasets.layouts import wanted_channels
-from fedward_imaging.segmentation.specification import slice_axis
+from fedward_imaging.segmentation.specification import slice_axis, volume_patch
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import implied_normalization
 
@@ -32,6 +32,10 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
             spacing[across] = -1.0  # interpolated slices would only be blurred
         modes = ["bilinear", "nearest"][: len(keys)]
         steps.append(("Spacingd", {"keys": keys, "pixdim": spacing, "mode": modes}))
+    if plan.training.resize:
+        modes = ["trilinear", "nearest-exact"][: len(keys)]
+        options = {"spatial_size": list(volume_patch(plan)), "mode": modes, "anti_aliasing": [True, False][: len(keys)]}
+        steps.append(("Resized", {"keys": keys, **options}))
     return steps
 
 

@@ -71,6 +71,8 @@ def check_settings(plan: Plan) -> None:
     if training.spacing and len(training.spacing) != axes:
         detail = f"training.spacing has {len(training.spacing)} numbers and training.patch {axes}; "
         detail += "give both two for 2D images, or three for volumes"
+    elif training.resize and (axes != 2 or training.spacing):
+        detail = "training.resize is for 2D images without training.spacing; remove one of them"
     elif training.normalization and len(training.normalization) != channels:
         detail = f"training.normalization needs one entry for each of the {channels} data.modalities"
     elif any(axis >= axes for axis in training.mirror or ()):

@@ -82,6 +82,11 @@ class Statistics(Frozen):
         description="What can be classified",
     )
 
+    @property
+    def is_in_pixels(self) -> bool:
+        """Return whether these are pictures without a spacing, such as PNG and JPEG."""
+        return self.spacing == self.fine_spacing == self.coarse_spacing == (1, 1)
+
     def target(self, name: str) -> TargetStatistics | None:
         """Return a target by any spelling of its name."""
         return next((target for target in self.targets if class_name(target.name) == class_name(name)), None)

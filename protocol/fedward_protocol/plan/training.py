@@ -166,6 +166,10 @@ class Training(Frozen):
         ]
         | None
     ) = None
+    resize: (
+        Annotated[bool, Field(description="Resize every 2D image to the patch, whatever its size; replaces spacing")]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     cache_rate: Annotated[float, Field(ge=0, le=1, description="Largest share of the cases kept prepared on disk")] = (
         1.0
     )

@@ -73,8 +73,11 @@ def test_volumes(activation, channels, spacing, tmp_path):
         assert found == pytest.approx(millilitres, abs=0.004)
 
 
-@pytest.mark.parametrize(("channels", "spacing"), [(("red", "green", "blue"), [1.2, 0.8]), (("xray",), None)])
-def test_pictures(channels, spacing, tmp_path):
+@pytest.mark.parametrize(
+    ("channels", "grid"),
+    [(("red", "green", "blue"), {"spacing": [1.2, 0.8]}), (("xray",), {}), (("xray",), {"resize": True})],
+)
+def test_pictures(channels, grid, tmp_path):
     data = tmp_path / "data"
     for folder in ("imagesTr", "labelsTr"):
         (data / folder).mkdir(parents=True)
@@ -84,7 +87,7 @@ def test_pictures(channels, spacing, tmp_path):
         picture = grey if len(channels) == 1 else np.stack([grey, -grey, grey // 2], axis=-1)
         Image.fromarray(picture).save(data / f"imagesTr/{case}_0000.png")
         Image.fromarray(truth).save(data / f"labelsTr/{case}.png")
-    plan = models.organ_plan(channels, models.VALUES, activation="softmax", patch=[16, 16], spacing=spacing, **TRAINING)
+    plan = models.organ_plan(channels, models.VALUES, activation="softmax", patch=[16, 16], **grid, **TRAINING)
     run, metrics = train(plan, models.declare(data, channels), tmp_path)
     scan = data / "imagesTr/b_0000.png"
 
@@ -96,9 +99,10 @@ def test_pictures(channels, spacing, tmp_path):
     assert {row["volume_ml"] for row in models.table(tmp_path / "out")} == {""}
 
 
+@pytest.mark.parametrize("grid", [{"spacing": [1.8, 1.3]}, {"resize": True}], ids=["spacing", "resize"])
 @pytest.mark.parametrize("shape", [(20, 26), (20, 26, 1), (20, 1, 26)])
-def test_single_slices_in_any_plane(shape, tmp_path):
-    plan = models.organ_plan(values=models.VALUES, activation="softmax", patch=[16, 16], spacing=[1.8, 1.3])
+def test_single_slices_in_any_plane(shape, grid, tmp_path):
+    plan = models.organ_plan(values=models.VALUES, activation="softmax", patch=[16, 16], **grid)
     run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
     scan = tmp_path / "slice.nii.gz"
     models.save(scan, models.draw(0, (20, 26))[0].reshape(shape), models.AFFINE)

@@ -481,6 +481,9 @@ spec:
                       maximum: 100
                       minimum: 0
                       exclusiveMinimum: true
+                  resize:
+                    type: boolean
+                    description: Resize every 2D image to the patch, whatever its size; replaces spacing
                   cacheRate:
                     type: number
                     description: 'Largest share of the cases kept prepared on disk. Default: 1.0'
@@ -1410,25 +1413,27 @@ spec:
             && (has(self.spec.training.patch) == has(oldSelf.spec.training.patch) ? !has(self.spec.training.patch) || self.spec.training.patch
             == oldSelf.spec.training.patch : !has(self.spec.model.auto) && (has(self.spec.training.patch) ? self.spec.training.patch
             == [128, 128, 128] : oldSelf.spec.training.patch == [128, 128, 128])) && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing)
-            && (!has(self.spec.training.spacing) || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.cacheRate)
-            == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate ==
-            oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate
-            == 1.0 : oldSelf.spec.training.cacheRate == 1.0)) && (has(self.spec.training.weightCap) == has(oldSelf.spec.training.weightCap)
-            && (!has(self.spec.training.weightCap) || self.spec.training.weightCap == oldSelf.spec.training.weightCap)) &&
-            (has(self.spec.training.differentialPrivacy) == has(oldSelf.spec.training.differentialPrivacy) && (!has(self.spec.training.differentialPrivacy)
-            || (has(self.spec.training.differentialPrivacy.noiseMultiplier) == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier)
-            && (!has(self.spec.training.differentialPrivacy.noiseMultiplier) || self.spec.training.differentialPrivacy.noiseMultiplier
-            == oldSelf.spec.training.differentialPrivacy.noiseMultiplier)) && (has(self.spec.training.differentialPrivacy.targetEpsilon)
-            == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon) && (!has(self.spec.training.differentialPrivacy.targetEpsilon)
-            || self.spec.training.differentialPrivacy.targetEpsilon == oldSelf.spec.training.differentialPrivacy.targetEpsilon))
-            && (has(self.spec.training.differentialPrivacy.maxGradNorm) == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm)
-            ? !has(self.spec.training.differentialPrivacy.maxGradNorm) || self.spec.training.differentialPrivacy.maxGradNorm
-            == oldSelf.spec.training.differentialPrivacy.maxGradNorm : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
-            ? self.spec.training.differentialPrivacy.maxGradNorm == 1.0 : oldSelf.spec.training.differentialPrivacy.maxGradNorm
-            == 1.0)) && (has(self.spec.training.differentialPrivacy.delta) == has(oldSelf.spec.training.differentialPrivacy.delta)
-            ? !has(self.spec.training.differentialPrivacy.delta) || self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta
-            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta
-            == 1e-05 : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)) && (has(self.spec.training.differentialPrivacy.sharedNoise)
+            && (!has(self.spec.training.spacing) || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.resize)
+            == has(oldSelf.spec.training.resize) && (!has(self.spec.training.resize) || self.spec.training.resize == oldSelf.spec.training.resize))
+            && (has(self.spec.training.cacheRate) == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate)
+            || self.spec.training.cacheRate == oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate)
+            ? self.spec.training.cacheRate == 1.0 : oldSelf.spec.training.cacheRate == 1.0)) && (has(self.spec.training.weightCap)
+            == has(oldSelf.spec.training.weightCap) && (!has(self.spec.training.weightCap) || self.spec.training.weightCap
+            == oldSelf.spec.training.weightCap)) && (has(self.spec.training.differentialPrivacy) == has(oldSelf.spec.training.differentialPrivacy)
+            && (!has(self.spec.training.differentialPrivacy) || (has(self.spec.training.differentialPrivacy.noiseMultiplier)
+            == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier) && (!has(self.spec.training.differentialPrivacy.noiseMultiplier)
+            || self.spec.training.differentialPrivacy.noiseMultiplier == oldSelf.spec.training.differentialPrivacy.noiseMultiplier))
+            && (has(self.spec.training.differentialPrivacy.targetEpsilon) == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon)
+            && (!has(self.spec.training.differentialPrivacy.targetEpsilon) || self.spec.training.differentialPrivacy.targetEpsilon
+            == oldSelf.spec.training.differentialPrivacy.targetEpsilon)) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
+            == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm) ? !has(self.spec.training.differentialPrivacy.maxGradNorm)
+            || self.spec.training.differentialPrivacy.maxGradNorm == oldSelf.spec.training.differentialPrivacy.maxGradNorm
+            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm) ? self.spec.training.differentialPrivacy.maxGradNorm
+            == 1.0 : oldSelf.spec.training.differentialPrivacy.maxGradNorm == 1.0)) && (has(self.spec.training.differentialPrivacy.delta)
+            == has(oldSelf.spec.training.differentialPrivacy.delta) ? !has(self.spec.training.differentialPrivacy.delta) ||
+            self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta : !has(self.spec.model.auto)
+            && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta == 1e-05
+            : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)) && (has(self.spec.training.differentialPrivacy.sharedNoise)
             == has(oldSelf.spec.training.differentialPrivacy.sharedNoise) && (!has(self.spec.training.differentialPrivacy.sharedNoise)
             || (has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) == has(oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites)
             ? !has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) || self.spec.training.differentialPrivacy.sharedNoise.colludingSites

@@ -21,6 +21,7 @@ def lesion(name="lesion", value=1, **changes):
 
 THICK = site((256, 256, 24), (0.9, 0.9, 5), labels=[lesion()])
 PICTURES = site((600, 400), labels=[lesion(thickness=90)])
+RADIOGRAPHS = site((600, 400), (0.5, 0.5), labels=[lesion()])
 
 
 def quick(*sites, **given):
@@ -29,7 +30,7 @@ def quick(*sites, **given):
 
 @pytest.mark.parametrize(
     ("data", "axis"),
-    [(PICTURES, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
+    [(RADIOGRAPHS, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
 )
 def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(data, axis):
     plan = quick(data, data)
@@ -72,7 +73,36 @@ def test_predictions_are_mirrored_only_if_training_crops_are():
 def test_a_thin_label_keeps_a_finer_spacing():
     vessels = site((600, 400), labels=[lesion(thickness=12)])
     assert quick(vessels).training.spacing == (1.5, 1.5)
-    assert min(quick(PICTURES).training.spacing) > 3
+    assert min(quick(RADIOGRAPHS).training.spacing) > 1.5
+
+
+def test_pictures_without_a_spacing_are_resized_whatever_each_sites_resolution():
+    small = site((150, 100), labels=[lesion(thickness=22)])
+    training = quick(PICTURES, small).training
+    assert (training.resize, training.spacing) == (True, None)
+    assert training.patch[0] / training.patch[1] == pytest.approx(1.5, abs=0.15)
+
+
+@pytest.mark.parametrize(
+    ("other", "training"),
+    [
+        (RADIOGRAPHS, {}),
+        (site((600, 400), labels=[lesion(thickness=12)]), {}),
+        (site((600, 400), labels=[lesion(thickness=90)], cases=90, nonzero_fraction=0.5), {}),
+        (PICTURES, {"resize": False}),
+        (PICTURES, {"spacing": [2, 2]}),
+    ],
+    ids=["millimetres", "thin label", "masked", "turned off", "given spacing"],
+)
+def test_other_pictures_keep_their_scale(other, training):
+    chosen = quick(PICTURES, other, training=training).training
+    assert not chosen.resize
+    assert chosen.spacing is not None
+
+
+def test_a_dynunet_gets_no_spacing_if_the_job_resizes():
+    plan = plan_for(PICTURES, training={"resize": True})
+    assert (plan.model.network.name, plan.training.spacing) == ("DynUNet", None)
 
 
 def test_a_given_resnet_gets_a_patch_and_only_the_weights_that_the_job_names():
