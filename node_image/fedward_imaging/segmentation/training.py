@@ -236,8 +236,8 @@ class _Stepper:
         regions = torch.stack([crop.regions() for crop in crops])
         with mixed_precision(self.device, self._half):
             logits = forward(self._network, images, self._plan)
-        loss: torch.Tensor = compute_loss(logits, regions, self._plan.training)
-        return loss + self._task.proximal_term(self._network)
+        proximal: torch.Tensor | float = self._task.proximal_term(self._network)
+        return compute_loss(logits, regions, self._plan.training) + proximal
 
     def _count_overflow(self, loss: float) -> None:
         self._overflows = 0 if math.isfinite(loss) else self._overflows + 1
