@@ -23,6 +23,7 @@ from fedward_cli.commands.terminal import warn
 from fedward_cli.deprecated import cluster as deprecated_cluster
 from fedward_cli.deprecated import local as deprecated
 from fedward_cli.errors import BAD_INPUT, FAILED, InputError
+from fedward_imaging.training.openmp import limit_spinning
 
 # The commands and options were released as names of this module.
 __all__ = [
@@ -87,6 +88,7 @@ def main() -> None:
     from fedward_cli.cluster.kubectl import ClusterError
     from fedward_protocol.reasons import RefusedError
 
+    limit_spinning()
     try:
         name = "kubectl fedward" if Path(sys.argv[0]).name.startswith("kubectl-") else "fedward"
         app(deprecated.normalised(sys.argv[1:]), prog_name=name)

@@ -17,6 +17,7 @@ from typing import get_args
 
 from pydantic import ValidationError
 
+from fedward_imaging.training.openmp import limit_spinning
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
 from fedward_node.trainer.launch import create_first_model
@@ -40,6 +41,7 @@ _log = logging.getLogger(__name__)
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a subcommand and return the exit code."""
+    limit_spinning()
     chosen = _parser().parse_args(arguments)
     logs.configure("trainer")
     try:
