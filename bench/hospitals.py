@@ -67,7 +67,8 @@ def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *field
     for name, arm in arms(sites, folder, settings).items():
         is_wanted = name == FEDERATED or any(fnmatchcase(name, pattern) for pattern in wanted.split(","))
         if is_wanted or (folder / f"{name}.json").exists():
-            results[name] = result_of(name, arm, folder, sites)
+            length = {} if name == FEDERATED else length_of(arm, read_plan(folder / FEDERATED), sites)
+            results[name] = result_of(name, Arm(arm.sites, {**arm.settings, **length}), folder, sites)
             write_table(results, folder / "table.md")
             yield Row(f"Dice: {name}", mean(results[name]["dice"]))
             yield Row("its CPU time", results[name]["seconds"] / 60, "min")
@@ -131,9 +132,8 @@ def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> d
                 "-m", "bench.plain_slices", allowed, find_weights(RESNET_18), images, found, *sites.values()
             )
         else:
-            length = {} if name == FEDERATED else length_of(arm, read_plan(folder / FEDERATED), sites)
             options = [f"--site={site}={path}" for site, path in arm.sites.items()]
-            options += [f"--set={key}={json.dumps(value)}" for key, value in {**arm.settings, **length}.items()]
+            options += [f"--set={key}={json.dumps(value)}" for key, value in arm.settings.items()]
             seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name)
             cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite")
         dice = {site: score(site, path.with_name("test"), found) for site, path in sites.items()}
