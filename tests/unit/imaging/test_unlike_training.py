@@ -4,10 +4,18 @@ from tests.unit.protocol.configuration.factories import plan_for, site
 
 from fedward_imaging.segmentation.prediction.plausibility import unlike_training
 
+SHAPE = (4000, 3000)
+IMAGE = np.broadcast_to(np.arange(3000, dtype=np.float32)[:, None], (1, *SHAPE, 1))
 
-@pytest.mark.parametrize(("step", "warnings"), [(1, 0), (0.001, 1), (1000, 1)])
+
+@pytest.mark.parametrize(("step", "warnings"), [(0.1, 0), (0.0001, 1), (100, 1)])
 def test_a_scan_like_those_that_a_quick_job_coarsened_gets_no_warning(step, warnings):
-    shape = (4000, 3000)
-    plan = plan_for(site(shape), effort="quick")
-    image = np.broadcast_to(np.arange(3000, dtype=np.float32)[:, None], (1, *shape, 1))
-    assert len(unlike_training(image, np.full(2, step), plan)) == warnings
+    plan = plan_for(site(SHAPE, spacing=(0.1, 0.1)), effort="quick")
+    assert len(unlike_training(IMAGE, np.full(2, step), plan)) == warnings
+
+
+@pytest.mark.parametrize("step", [1, 0.001, 1000])
+def test_a_model_that_resizes_its_pictures_ignores_their_spacing(step):
+    plan = plan_for(site(SHAPE), effort="quick")
+    assert plan.training.resize
+    assert unlike_training(IMAGE, np.full(2, step), plan) == []
