@@ -9,6 +9,7 @@ from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, choose_spacing, feature_capacity
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.topology import Size
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan.model import RESNET_UNET
 from fedward_protocol.pretrained import RESNET_18
 
@@ -71,8 +72,10 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     if _resizes(draft, pool):
         reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
         draft.choose("training.resize", True, reason)
-    spacing = choose_spacing(draft, *_spacing(draft, pool, plane))
-    shape = pool.shape(spacing)
+    if draft.get("training.resize") and pool.dimensions == 2:
+        shape = _resized_shape(draft, pool)
+    else:
+        shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
     patch = tuple(draft.choose("training.patch", _patch(draft, shape, plane), reason))
     if any(patch[axis] % _MULTIPLE for axis in plane):
@@ -137,15 +140,30 @@ def _choose_private_head(draft: Draft) -> None:
 
 
 def _resizes(draft: Draft, pool: Pool) -> bool:
-    """Return whether pictures are resized to the patch: if they fill their frames, and all labels stay visible."""
+    """Return whether pictures are resized to the patch: if a site's have no scale, and all labels stay visible."""
     if pool.is_masked or any(draft.get(field) is not None for field in ("training.patch", "training.spacing")):
         return False
+    if not any(site.is_in_pixels for site in pool.sites.values()):
+        return False
+    pixels = math.prod(_resized_shape(draft, pool))
     for site in pool.sites.values():
-        step = math.sqrt(math.prod(site.extent) / _CROP_PIXELS[draft.effort])
+        step = math.sqrt(math.prod(site.extent) / pixels)
         thinnest = min((label.thickness for label in site.labels if label.thickness), default=math.inf)
-        if not site.is_in_pixels or (step > 1 and thinnest / step < _FEWEST_PIXELS_ACROSS):
+        if _pixels(site) > 1.2 * pixels and thinnest / step < _FEWEST_PIXELS_ACROSS:
             return False
     return True
+
+
+def _resized_shape(draft: Draft, pool: Pool) -> Size:
+    """Return the proportions of the largest site's pictures, at the finest site's resolution if that is affordable."""
+    pixels = min(max(map(_pixels, pool.sites.values())), _CROP_PIXELS[draft.effort])
+    extent = pool.largest_site.extent
+    return tuple(max(1, round(length * math.sqrt(pixels / math.prod(extent)))) for length in extent)
+
+
+def _pixels(site: Statistics) -> float:
+    """Return the pixels of a site's median picture."""
+    return math.prod(site.extent) / math.prod(site.spacing)
 
 
 def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float], str]:

@@ -5,12 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from fedward_cli.results import DataWarning
-from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
-
-_SOLVED_BY_RESAMPLING = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,5 +33,4 @@ class SiteData:
 
     def unsolved(self, training: Training) -> list[Finding]:
         """Return the findings that a job's settings do not deal with."""
-        solved = _SOLVED_BY_RESAMPLING if training.spacing else ()
-        return [each for each in self.findings if each.warning.code not in solved]
+        return [each for each in self.findings if each.warning.code not in solved_by(training)]

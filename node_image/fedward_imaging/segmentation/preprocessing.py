@@ -33,9 +33,12 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
         modes = ["bilinear", "nearest"][: len(keys)]
         steps.append(("Spacingd", {"keys": keys, "pixdim": spacing, "mode": modes}))
     if plan.training.resize:
-        modes = ["trilinear", "nearest-exact"][: len(keys)]
-        options = {"spatial_size": list(volume_patch(plan)), "mode": modes, "anti_aliasing": [True, False][: len(keys)]}
-        steps.append(("Resized", {"keys": keys, **options}))
+        # MONAI's own anti-aliasing takes gigabytes for a photograph. Means over areas take nearly nothing, and at
+        # twice the size it does not matter that they round each area to whole pixels.
+        width, height, _ = volume_patch(plan)
+        steps.append(("Resized", {"keys": ["image"], "spatial_size": [2 * width, 2 * height, 1], "mode": "area"}))
+        modes = ["area", "nearest-exact"][: len(keys)]
+        steps.append(("Resized", {"keys": keys, "spatial_size": [width, height, 1], "mode": modes}))
     return steps
 
 

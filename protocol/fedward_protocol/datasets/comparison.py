@@ -11,6 +11,7 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
+from fedward_protocol.plan import Training
 
 RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
 """The remedy for spacings that differ."""
@@ -53,7 +54,7 @@ def compare_sites(statistics: Mapping[str, Statistics], targets: Collection[str]
     if not targets and not any(each.labels for each in sites.values()):
         targets = {class_name(target.name): target.name for each in sites.values() for target in each.targets}.values()
     if targets:
-        dimensions = [each for each in _grids(sites) if each.code != NoticeCode.SPACING_DIFFERS]
+        dimensions = [each for each in _grids(sites) if each.code == NoticeCode.DIMENSIONS_DIFFER]
         classes = compare_classes({site: each.targets for site, each in sites.items()}, targets)
         return [*dimensions, *_channels(sites), *classes]
     by_name: dict[str, dict[str, LabelStatistics]] = defaultdict(dict)
@@ -99,6 +100,14 @@ def _by_site(values: Mapping[str, str]) -> str:
     return listed((f"{value} at {listed(sites)}" for value, sites in groups.items()), separator="; ")
 
 
+def solved_by(training: Training) -> tuple[NoticeCode, ...]:
+    """Return the warnings that a job's settings deal with."""
+    spacings = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS)
+    if training.resize:
+        return (*spacings, NoticeCode.UNITS_DIFFER)
+    return spacings if training.spacing else ()
+
+
 def _grids(sites: _Sites) -> Iterator[Difference]:
     dimensions = {site: f"{len(each.spacing)}D" for site, each in sites.items()}
     if len(set(dimensions.values())) > 1:
@@ -106,7 +115,15 @@ def _grids(sites: _Sites) -> Iterator[Difference]:
         yield Difference(NoticeCode.DIMENSIONS_DIFFER, tuple(sites), f"images are {_by_site(dimensions)}", remedy)
         return
     axes = zip(*(each.spacing for each in sites.values()), strict=True)
-    if any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
+    if not any(max(axis) > SPACING_RATIO * min(axis) for axis in axes):
+        return
+    if in_pixels := [site for site, each in sites.items() if each.is_in_pixels]:
+        message = (
+            f"the pictures at {listed(in_pixels)} have no spacing, so they cannot be resampled to the others' scale"
+        )
+        remedy = "Set training.resize to true, so that every picture is shown whole, or export them with their spacing."
+        yield Difference(NoticeCode.UNITS_DIFFER, tuple(sites), message, remedy)
+    else:
         spacings = {site: f"{per_axis(each.spacing)} mm" for site, each in sites.items()}
         message = f"the spacing is {_by_site(spacings)}"
         yield Difference(NoticeCode.SPACING_DIFFERS, tuple(sites), message, RESAMPLE)

@@ -26,6 +26,7 @@ class NoticeCode(StrEnum):
     # Found by comparing sites.
     DIMENSIONS_DIFFER = "DimensionsDiffer"
     SPACING_DIFFERS = "SpacingDiffers"
+    UNITS_DIFFER = "UnitsDiffer"
     CHANNELS_DIFFER = "ChannelsDiffer"
     INTENSITIES_DIFFER = "IntensitiesDiffer"
     LABELS_DIFFER = "LabelsDiffer"

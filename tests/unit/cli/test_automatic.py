@@ -75,6 +75,17 @@ def test_different_spacings_are_reported_unless_the_job_resamples(tmp_path):
     assert found.unsolved(Training(spacing=(1, 1, 1))) == []
 
 
+def test_only_resizing_deals_with_pictures_of_which_some_have_no_spacing(tmp_path):
+    for site, step in (("north", 1), ("south", 0.1)):
+        sites.site(tmp_path / site, mask=sites.liver().max(axis=2, keepdims=True), spacing=(step, step, 1))
+
+    found = survey_sites(load_job(None, (), {site: tmp_path / site for site in ("north", "south")}), print)
+
+    (finding,) = found.unsolved(Training(spacing=(1, 1), patch=(64, 64)))
+    assert "UnitsDiffer: the pictures at north have no spacing" in str(finding)
+    assert found.unsolved(Training(resize=True, patch=(64, 64))) == []
+
+
 def test_a_note_names_the_limit_that_all_scores_need(documents):
     regions = [f"data.regions.organ{number}=[organ{number}]" for number in range(117)]
     (note,) = notes(load_job(documents.path, regions))

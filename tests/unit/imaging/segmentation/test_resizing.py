@@ -39,8 +39,8 @@ def test_the_network_gets_the_picture_that_pillow_gives(size):
     prepared = prepare(1 + mask[None].astype(np.float32), np.eye(4), PLAN, mask.astype(np.uint8))
 
     standardised = ((mask - mask.mean()) / mask.std())[..., 0].astype(np.float32)
-    expected = np.array(Image.fromarray(standardised).resize((16, 32), Image.Resampling.BILINEAR))
-    assert np.abs(prepared.image.numpy()[0, ..., 0] - expected).mean() < 0.03
+    expected = np.array(Image.fromarray(standardised).resize((16, 32), Image.Resampling.BOX))
+    assert np.allclose(prepared.image.numpy()[0, ..., 0], expected, atol=1e-4)
     assert np.array_equal(prepared.label.numpy()[0], lesion(32, 16))
 
 

@@ -83,16 +83,34 @@ def test_pictures_without_a_spacing_are_resized_whatever_each_sites_resolution()
     assert training.patch[0] / training.patch[1] == pytest.approx(1.5, abs=0.15)
 
 
+@pytest.mark.parametrize("cases", [10, 500])
+def test_pictures_with_a_spacing_are_resized_beside_those_without(cases):
+    probe = site((600, 400), (0.08, 0.08), cases=cases, labels=[lesion(thickness=7)])
+    same = site((600, 400), cases=cases, labels=[lesion(thickness=7 / 0.08)])
+    assert quick(PICTURES, probe).training == quick(PICTURES, same).training
+
+
+def test_a_site_with_small_pictures_does_not_thin_the_labels_of_another():
+    small = site((64, 64), cases=90, labels=[lesion(thickness=9)])
+    training = quick(small, site((1024, 1024), cases=20, labels=[lesion(thickness=70)])).training
+    assert (training.resize, training.patch) == (True, (128, 128))
+
+
+def test_resized_pictures_keep_their_proportions():
+    wide = site((1500, 500), cases=90, labels=[lesion(thickness=100)])
+    assert quick(wide, site((150, 50), labels=[lesion(thickness=10)])).training.patch == (224, 80)
+
+
 @pytest.mark.parametrize(
     ("other", "training"),
     [
-        (RADIOGRAPHS, {}),
+        (site((600, 400), (0.5, 0.5), labels=[lesion(thickness=6)]), {}),
         (site((600, 400), labels=[lesion(thickness=12)]), {}),
         (site((600, 400), labels=[lesion(thickness=90)], cases=90, nonzero_fraction=0.5), {}),
         (PICTURES, {"resize": False}),
         (PICTURES, {"spacing": [2, 2]}),
     ],
-    ids=["millimetres", "thin label", "masked", "turned off", "given spacing"],
+    ids=["thin in millimetres", "thin label", "masked", "turned off", "given spacing"],
 )
 def test_other_pictures_keep_their_scale(other, training):
     chosen = quick(PICTURES, other, training=training).training
