@@ -1,4 +1,4 @@
-"""The loss of the built-in task: Dice over the batch, plus a voxelwise term.
+"""The loss of the built-in task: Dice over the batch, and over each resized picture, plus a voxelwise term.
 
 It equals MONAI's losses. Those keep about 25 bytes for each logit until the backward pass, which with a hundred
 regions is more than the network takes. Here the loss is made of sums over blocks of voxels, and a block's
@@ -38,9 +38,18 @@ def compute_loss(
     Args:
         logits: (batch, outputs, X, Y, Z).
         regions: (batch, regions, X, Y, Z): 0, `INSIDE` or `UNKNOWN`.
-        training: with the loss and the activation.
+        training: with the loss, the activation and whether pictures are resized.
         block_logits: about how many logits are held in single precision at once.
     """
+    loss = _batch_loss(logits, regions, training, block_logits)
+    if not training.resize:
+        return loss
+    # A crop is then a whole case. Over the batch, large lesions would outweigh a small one that is missed.
+    crops = zip(torch.split(logits, 1), torch.split(regions, 1), strict=True)
+    return (loss + torch.stack([_batch_loss(*crop, training, block_logits) for crop in crops]).mean()) / 2
+
+
+def _batch_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training, block_logits: int) -> torch.Tensor:
     add_up = partial(
         _exclusive if training.activation == "softmax" else _overlapping, is_focal=training.loss == "DiceFocal"
     )

@@ -63,6 +63,24 @@ def test_loss_and_gradient_are_monais_in_blocks_of_any_size(activation, loss, bl
     torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(wanted, logits))
 
 
+def test_the_loss_of_resized_pictures_also_counts_each_by_itself():
+    import torch
+    from monai.losses import DiceCELoss
+
+    from fedward_imaging.segmentation.losses import compute_loss
+
+    logits = torch.randn(3, 2, 16, 16, 1, generator=torch.Generator().manual_seed(0)).requires_grad_()
+    truth = torch.zeros(3, 1, 16, 16, 1)
+    truth[0, :, :12, :12] = truth[1, :, :2, :2] = 1  # the third picture is empty
+    options = {"include_background": False, "softmax": True, "to_onehot_y": True}
+    wanted = sum(DiceCELoss(**options, batch=batch)(logits, truth) for batch in (True, False)) / 2
+
+    found = compute_loss(logits, truth.byte(), Training(activation="softmax", loss="DiceCE", resize=True))
+
+    torch.testing.assert_close(found, wanted)
+    torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(wanted, logits))
+
+
 @pytest.mark.parametrize("activation", ["softmax", "sigmoid"])
 @pytest.mark.parametrize("loss", ["DiceCE", "DiceFocal"])
 def test_an_undrawn_label_gets_no_gradient(activation, loss, tmp_path):
