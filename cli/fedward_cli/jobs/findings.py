@@ -33,4 +33,5 @@ class SiteData:
 
     def unsolved(self, training: Training) -> list[Finding]:
         """Return the findings that a job's settings do not deal with."""
-        return [each for each in self.findings if each.warning.code not in solved_by(training)]
+        solved = solved_by(resamples=training.spacing is not None, resizes=bool(training.resize))
+        return [each for each in self.findings if each.warning.code not in solved]

@@ -170,7 +170,8 @@ class Planner:
         if choices:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
         targets = list(plan.data.wanted_classes or ())
-        if (warnings := shared.summary(plan.training, targets)) is not None:
+        resamples, resizes = plan.training.spacing is not None, bool(plan.training.resize)
+        if (warnings := shared.summary(resamples=resamples, resizes=resizes, targets=targets)) is not None:
             files["warnings.txt"] = warnings
         return files
 

@@ -13,7 +13,6 @@ from fedward_operator.pods import Problem
 from fedward_protocol.datasets.comparison import compare_sites, solved_by
 from fedward_protocol.datasets.inspection import show_counts, unpack_statistics
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan import Training
 
 _PUBLISHED = TypeAdapter(dict[str, PublishedDataset])
 _UNREADABLE = "this hub cannot read the statistics, so upgrade it"
@@ -37,11 +36,11 @@ class SharedData:
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
         return Problem("StatisticsMissing", f"model.auto waits for the statistics of every site. {texts}")
 
-    def summary(self, training: Training, targets: Collection[str] = ()) -> str | None:
+    def summary(self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = ()) -> str | None:
         """Return the differences between sites and their warnings, as codes and counts; None if nothing is shared."""
         if not self.statistics:
             return None
-        solved = solved_by(training)
+        solved = solved_by(resamples=resamples, resizes=resizes)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
         texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
         for site, warnings in self.warnings.items():

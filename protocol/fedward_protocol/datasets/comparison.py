@@ -11,7 +11,6 @@ from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.statistics import ChannelStatistics, LabelStatistics, Statistics, TargetStatistics
-from fedward_protocol.plan import Training
 
 RESAMPLE = "With model.auto there is nothing to do, because it resamples all scans. Otherwise set training.spacing."
 """The remedy for spacings that differ."""
@@ -100,12 +99,12 @@ def _by_site(values: Mapping[str, str]) -> str:
     return listed((f"{value} at {listed(sites)}" for value, sites in groups.items()), separator="; ")
 
 
-def solved_by(training: Training) -> tuple[NoticeCode, ...]:
-    """Return the warnings that a job's settings deal with."""
+def solved_by(*, resamples: bool, resizes: bool) -> tuple[NoticeCode, ...]:
+    """Return the warnings that `training.spacing` or `training.resize` deals with."""
     spacings = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS)
-    if training.resize:
+    if resizes:
         return (*spacings, NoticeCode.UNITS_DIFFER)
-    return spacings if training.spacing else ()
+    return spacings if resamples else ()
 
 
 def _grids(sites: _Sites) -> Iterator[Difference]:
