@@ -24,6 +24,8 @@ _FEWEST_PIXELS_ACROSS = 8
 """Resampling leaves a label at least this thick."""
 _MOST_CROPS_PER_SLICE = 8
 """Thin labels keep a finer spacing only up to this size of a slice, so that a crop has enough context."""
+_SHRINKING = 1.2
+"""Ratio of pixels from which resizing counts as making a picture smaller."""
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
@@ -140,7 +142,7 @@ def _choose_private_head(draft: Draft) -> None:
 
 
 def _resizes(draft: Draft, pool: Pool) -> bool:
-    """Return whether pictures are resized to the patch: if a site's have no scale, and all labels stay visible."""
+    """Return whether pictures are resized: if some have no spacing, they fill their frames, and labels stay visible."""
     if pool.is_masked or any(draft.get(field) is not None for field in ("training.patch", "training.spacing")):
         return False
     if not any(site.is_in_pixels for site in pool.sites.values()):
@@ -149,7 +151,7 @@ def _resizes(draft: Draft, pool: Pool) -> bool:
     for site in pool.sites.values():
         step = math.sqrt(math.prod(site.extent) / pixels)
         thinnest = min((label.thickness for label in site.labels if label.thickness), default=math.inf)
-        if _pixels(site) > 1.2 * pixels and thinnest / step < _FEWEST_PIXELS_ACROSS:
+        if _pixels(site) > _SHRINKING * pixels and thinnest / step < _FEWEST_PIXELS_ACROSS:
             return False
     return True
 
