@@ -41,11 +41,13 @@ class Draft:
         effort: Effort,
         *,
         has_sites_of_0_2: bool = False,
+        has_sites_of_0_3: bool = False,
         has_pretrained: bool = True,
         starts_from_resnet: bool = False,
     ) -> None:
         self.starts_from_resnet = starts_from_resnet
         self.has_sites_of_0_2 = has_sites_of_0_2
+        self.has_sites_of_0_3 = has_sites_of_0_3 or has_sites_of_0_2
         self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
         self.effort = effort

@@ -40,6 +40,7 @@ def configure(
     task: TaskName = "segmentation",
     memory_gib: float = 8,
     has_sites_of_0_2: bool = False,
+    has_sites_of_0_3: bool = False,
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
 ) -> Configuration:
@@ -52,6 +53,7 @@ def configure(
         task: the job's.
         memory_gib: memory for a training step at each site.
         has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
+        has_sites_of_0_3: the same for version 0.3; `has_sites_of_0_2` implies it.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
 
@@ -66,6 +68,7 @@ def configure(
         given,
         effort,
         has_sites_of_0_2=has_sites_of_0_2,
+        has_sites_of_0_3=has_sites_of_0_3,
         has_pretrained=has_pretrained,
         starts_from_resnet=starts_from_resnet,
     )

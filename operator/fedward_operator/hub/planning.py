@@ -116,6 +116,8 @@ def configured(
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     given = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
     memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
+    # The job's own image may be built on any release.
+    releases = [_release(each) for each in (versions if job.spec.image is None else [""])]
     try:
         made = configure(
             statistics,
@@ -123,8 +125,8 @@ def configured(
             effort=auto.effort or ("full" if has_gpu else "quick"),
             task=(job.spec.built_in_task or SEGMENTATION).name,
             memory_gib=memory_gib,
-            # The job's own image may be built on any release.
-            has_sites_of_0_2=job.spec.image is not None or any(map(_is_before_0_3, versions)),
+            has_sites_of_0_2=any(each < (0, 3) for each in releases),
+            has_sites_of_0_3=any(each < (0, 4) for each in releases),
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
         )
@@ -138,9 +140,9 @@ def configured(
     return job.model_copy(update={"spec": spec}), tuple(made.choices)
 
 
-def _is_before_0_3(version: str) -> bool:
+def _release(version: str) -> tuple[int, int]:
     found = re.match(r"(\d+)\.(\d+)", version)
-    return found is None or (int(found[1]), int(found[2])) < (0, 3)
+    return (int(found[1]), int(found[2])) if found else (0, 0)
 
 
 def selected_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:
