@@ -69,6 +69,12 @@ class EvaluationLimits(Frozen):
     )
     intervals: bool = Field(True, description="Release the sums over patients that confidence intervals need")
     train_alone: bool = Field(True, description="Admit jobs with evaluation.trainAlone")
+    max_epsilon: float | None = Field(
+        None,
+        gt=0,
+        exclude_if=lambda value: value is None,
+        description="Scores leave only with noise: admit only jobs whose evaluation.noise has at most this ε",
+    )
 
 
 class Bandwidth(Frozen):

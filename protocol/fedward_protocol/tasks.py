@@ -17,17 +17,28 @@ class BuiltInTask:
         program: the module of its training program.
         default_metric: selects the delivered model unless the job names another metric.
         shares_noise: a private update is linear in one noisy sum over all patients, so sites can share the noise.
+        noisy_metrics: those that can leave with `evaluation.noise`, because one patient's part in them is bounded.
     """
 
     name: TaskName
     program: str
     default_metric: str
     shares_noise: bool = False
+    noisy_metrics: tuple[str, ...] = ()
 
 
-SEGMENTATION = BuiltInTask("segmentation", "fedward_node.trainer.programs.segmentation", default_metric="dice")
+SEGMENTATION = BuiltInTask(
+    "segmentation",
+    "fedward_node.trainer.programs.segmentation",
+    default_metric="dice",
+    noisy_metrics=("dice", "surface_dice"),
+)
 CLASSIFICATION = BuiltInTask(
-    "classification", "fedward_node.trainer.programs.classification", default_metric="auc", shares_noise=True
+    "classification",
+    "fedward_node.trainer.programs.classification",
+    default_metric="auc",
+    shares_noise=True,
+    noisy_metrics=("auc",),
 )
 TASKS = {task.name: task for task in (SEGMENTATION, CLASSIFICATION)}
 

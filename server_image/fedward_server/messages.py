@@ -217,7 +217,7 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
         case Phase.TRAINING if site not in state.round_sites:
             why = "the next round"
         case Phase.TRAINING if latest is not None and site not in state.arrivals:
-            evaluate = latest.round % state.plan.evaluation.every == 0
+            evaluate = state.plan.validates(latest.round)
             train = pb.Train(
                 round=state.round, model=model_ref(latest), evaluate=evaluate, contributed_round=contributed
             )

@@ -11,6 +11,8 @@ from enum import Enum
 
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.plan import Filter, Plan
+from fedward_protocol.privacy import score_noise
+from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.scores.estimates.histograms import MOST_CLASSES
 
 PROGRESS_PER_SECOND = 2.0
@@ -122,6 +124,8 @@ class Allowance:
         has_gains: likewise for the difference to a model that the site trained alone.
         most_classes: a classifier with more classes releases no histograms.
         exports: of the trainer's throughput.
+        noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
+        has_scores: false if the policy requires noise that the job lacks.
     """
 
     min_cases: int
@@ -134,6 +138,8 @@ class Allowance:
     has_gains: bool
     most_classes: int
     exports: frozenset[Export]
+    noise: NoisyScores | None = None
+    has_scores: bool = True
 
     @classmethod
     def of(
@@ -151,6 +157,10 @@ class Allowance:
         most_metrics = plan.evaluation.most_metrics
         # With DP-SGD the load of the GPU depends on the sizes of the batches, which are secret.
         secret = {"gpuUtilisation"} if plan.training.differential_privacy else set()
+        noise = score_noise.noisy_scores(plan)
+        if noise is not None:
+            secret.add("casesPerSecond")
+        has_valid_noise = not any(score_noise.conflicts(plan))
         return cls(
             min_cases=min_cases,
             has_updates=not plan.is_external(site),
@@ -162,6 +172,8 @@ class Allowance:
             has_gains=bool(plan.evaluation.train_alone) and limits.train_alone,
             most_classes=MOST_CLASSES if limits.max_classes is None else limits.max_classes,
             exports=frozenset(each for each in exports if each not in secret),
+            noise=noise,
+            has_scores=has_valid_noise and score_noise.meets_limit(plan, limits.max_epsilon),
         )
 
     @classmethod

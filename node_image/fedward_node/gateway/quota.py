@@ -23,7 +23,7 @@ def most_updates(plan: Plan) -> int:
 
 def planned_validations(plan: Plan) -> int:
     """Return the number of models that a site validates: the first, one every so many rounds, and the last."""
-    return len(range(0, plan.rounds.count, plan.evaluation.every)) + 1
+    return plan.validations
 
 
 class Quota:

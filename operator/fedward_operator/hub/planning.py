@@ -30,7 +30,7 @@ from fedward_protocol.plan import (
     secure_quorum,
 )
 from fedward_protocol.plan.evaluation import training_sites
-from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy import score_noise, shared_noise
 from fedward_protocol.tasks import SEGMENTATION
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
@@ -218,9 +218,8 @@ def resolve(
         active_deadline_s=spec.active_deadline_seconds,
         study=spec.study,
     )
-    if conflicts := list(shared_noise.conflicts(plan)):
-        path = ("spec", "training", "differentialPrivacy", "sharedNoise")
-        raise UnresolvableError(*(FieldError(path, text) for text in conflicts))
+    if findings := list(_noise_conflicts(plan)):
+        raise UnresolvableError(*findings)
     if evaluation.most_metrics > plan.allowed_metrics:
         message = (
             f"lower it to {plan.allowed_metrics}: metrics leave the sites without noise, so only the built-in task may "
@@ -233,6 +232,13 @@ def resolve(
         message = f"the plan with all code has {nbytes} bytes, too many for Kubernetes; {_USE_AN_IMAGE}"
         raise UnresolvableError(FieldError(("spec", "model"), message))
     return plan
+
+
+def _noise_conflicts(plan: Plan) -> Iterator[FieldError]:
+    for text in shared_noise.conflicts(plan):
+        yield FieldError(("spec", "training", "differentialPrivacy", "sharedNoise"), text)
+    for text in score_noise.conflicts(plan):
+        yield FieldError(("spec", "evaluation", "noise"), text)
 
 
 def _model(spec: FederatedJobSpec, code: Mapping[str, str], weights: str | None) -> Model:

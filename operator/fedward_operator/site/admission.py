@@ -22,7 +22,7 @@ from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import Approval, EvaluationLimits
 from fedward_protocol.plan import MOST_METRICS, Plan
-from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy import score_noise, shared_noise
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,6 +116,10 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     if limits.max_metrics is not None and (plan.evaluation.max_metrics or 0) > max(limits.max_metrics, MOST_METRICS):
         text = f"the site releases at most {limits.max_metrics} metrics; lower evaluation.maxMetrics"
         yield Rejected("TooManyMetrics", text)
+    yield from (Rejected("PlanInvalid", text) for text in score_noise.conflicts(plan))
+    if not score_noise.meets_limit(plan, limits.max_epsilon):
+        text = f"scores leave this site only with noise; set evaluation.noise.epsilon to {limits.max_epsilon:g} or less"
+        yield Rejected("ScoreNoiseRequired", text)
     if plan.is_external(site):
         return  # the other rules are about training, and the gateway lets no update of this site leave
     if plan.evaluation.train_alone and not limits.train_alone:
@@ -125,7 +129,8 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     if plan.evaluation.train_alone and plan.training.differential_privacy is not None:
         text = "the job's ε does not cover a model that is trained alone, without noise; remove evaluation.trainAlone"
         yield Rejected("TrainingAloneNotAllowed", text)
-    if privacy.patient_budget is not None and plan.training.differential_privacy is None:
+    only_scores_with_noise = plan.rounds.count == 0 and plan.evaluation.noise is not None
+    if privacy.patient_budget is not None and not (plan.training.differential_privacy or only_scores_with_noise):
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"
         yield Rejected("DifferentialPrivacyRequired", text)
     if privacy.require_secure_aggregation and not plan.aggregation.is_secure:

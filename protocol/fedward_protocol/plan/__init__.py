@@ -17,6 +17,7 @@ from fedward_protocol.plan.document import JobIdentity, Plan, explain_unreadable
 from fedward_protocol.plan.evaluation import (
     MOST_METRICS,
     Evaluation,
+    ScoreNoise,
     first_names,
     is_metric_name,
     metric_name,
@@ -74,6 +75,7 @@ __all__ = [
     "Privacy",
     "RegionName",
     "Rounds",
+    "ScoreNoise",
     "Script",
     "ScriptOptions",
     "SharedNoise",

@@ -75,6 +75,18 @@ class Plan(Frozen):
         """Return whether a site only tests the delivered model."""
         return site in (self.evaluation.external_sites or ())
 
+    def validates(self, model_round: int) -> bool:
+        """Return whether sites validate the model of a round. With noise, no ε is spent on an untrained one."""
+        if model_round == 0 and self.evaluation.noise is not None and self.model.initial is None:
+            return False
+        return model_round % self.evaluation.every == 0 or model_round == self.rounds.count
+
+    @property
+    def validations(self) -> int:
+        """The number of models that a site validates."""
+        rounds = (*range(0, self.rounds.count, self.evaluation.every), self.rounds.count)
+        return sum(map(self.validates, rounds))
+
     @property
     def allowed_metrics(self) -> int:
         """The largest `evaluation.maxMetrics` that hub and sites accept, because metrics leave without noise."""

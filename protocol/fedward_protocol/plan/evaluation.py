@@ -51,6 +51,13 @@ def first_names(known: frozenset[str], reported: Iterable[str], most: int = MOST
     return known.union(new[: most - len(known)])
 
 
+class ScoreNoise(Frozen):
+    """Differential privacy for each validation and test patient."""
+
+    epsilon: Annotated[float, Field(ge=0.01, le=100, description="ε of all scores of the job together")]
+    delta: Annotated[float, Field(gt=0, le=1e-4, description="Their δ")] = 1e-5
+
+
 class Evaluation(Frozen):
     """Every so many rounds each site evaluates the global model that it receives; the last model always."""
 
@@ -107,6 +114,11 @@ class Evaluation(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    noise: ScoreNoise | None = Field(
+        None,
+        exclude_if=is_unset,
+        description="Built-in tasks: each gateway releases only a few scores, with noise; if left out, they are exact",
+    )
 
     @property
     def most_metrics(self) -> int:

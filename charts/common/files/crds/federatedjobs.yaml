@@ -938,6 +938,24 @@ spec:
                     maximum: 100
                     minimum: 0
                     exclusiveMinimum: true
+                  noise:
+                    type: object
+                    description: 'Built-in tasks: each gateway releases only a few scores, with noise; if left out, they are
+                      exact'
+                    required:
+                    - epsilon
+                    properties:
+                      epsilon:
+                        type: number
+                        description: "\u03B5 of all scores of the job together"
+                        minimum: 0.01
+                        maximum: 100
+                      delta:
+                        type: number
+                        description: "Their \u03B4. Default: 1e-05"
+                        maximum: 0.0001
+                        minimum: 0
+                        exclusiveMinimum: true
                 default: {}
               transport:
                 type: object
@@ -1507,20 +1525,26 @@ spec:
             && (has(self.spec.evaluation.trainAlone) == has(oldSelf.spec.evaluation.trainAlone) && (!has(self.spec.evaluation.trainAlone)
             || self.spec.evaluation.trainAlone == oldSelf.spec.evaluation.trainAlone)) && (has(self.spec.evaluation.surfaceTolerance)
             == has(oldSelf.spec.evaluation.surfaceTolerance) && (!has(self.spec.evaluation.surfaceTolerance) || self.spec.evaluation.surfaceTolerance
-            == oldSelf.spec.evaluation.surfaceTolerance)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) &&
-            (!has(self.spec.transport) || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking)
-            && (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) ==
-            has(oldSelf.spec.resources) && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu)
-            && (!has(self.spec.resources.gpu) || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count)
-            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))
-            && (has(self.spec.resources.gpu.upTo) == has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo)
-            || self.spec.resources.gpu.upTo == oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
-            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
-            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
-            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
-            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
-            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
-            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair)
-            && (!has(self.spec.waitForRepair) || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
+            == oldSelf.spec.evaluation.surfaceTolerance)) && (has(self.spec.evaluation.noise) == has(oldSelf.spec.evaluation.noise)
+            && (!has(self.spec.evaluation.noise) || (has(self.spec.evaluation.noise.epsilon) == has(oldSelf.spec.evaluation.noise.epsilon)
+            && (!has(self.spec.evaluation.noise.epsilon) || self.spec.evaluation.noise.epsilon == oldSelf.spec.evaluation.noise.epsilon))
+            && (has(self.spec.evaluation.noise.delta) == has(oldSelf.spec.evaluation.noise.delta) ? !has(self.spec.evaluation.noise.delta)
+            || self.spec.evaluation.noise.delta == oldSelf.spec.evaluation.noise.delta : !has(self.spec.model.auto) && (has(self.spec.evaluation.noise.delta)
+            ? self.spec.evaluation.noise.delta == 1e-05 : oldSelf.spec.evaluation.noise.delta == 1e-05)))))) && (has(self.spec.transport)
+            == has(oldSelf.spec.transport) && (!has(self.spec.transport) || self.spec.transport == oldSelf.spec.transport))
+            && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking) || self.spec.tracking ==
+            oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) && (!has(self.spec.resources)
+            || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu) || true
+            && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
+            has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
+            oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)
+            || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory)
+            && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate)
+            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
+            && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))
+            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
+            == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair) && (!has(self.spec.waitForRepair)
+            || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead

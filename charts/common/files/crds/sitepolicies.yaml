@@ -336,6 +336,12 @@ spec:
                               type: boolean
                               description: Admit jobs with evaluation.trainAlone
                               default: true
+                            maxEpsilon:
+                              type: number
+                              description: "Scores leave only with noise: admit only jobs whose evaluation.noise has at most\
+                                \ this \u03B5"
+                              minimum: 0
+                              exclusiveMinimum: true
                 x-kubernetes-validations:
                 - rule: size(self.filter(each, each.share == 'statistics')) <= 16
                   message: 'at most 16 datasets can have share: statistics'
@@ -777,6 +783,12 @@ spec:
                         type: boolean
                         description: Admit jobs with evaluation.trainAlone
                         default: true
+                      maxEpsilon:
+                        type: number
+                        description: "Scores leave only with noise: admit only jobs whose evaluation.noise has at most this\
+                          \ \u03B5"
+                        minimum: 0
+                        exclusiveMinimum: true
                   floor:
                     type: array
                     description: 'Deprecated: use requiredFilters'

@@ -1,0 +1,107 @@
+"""Noise on scores: how often a job's scores leave a site, with how much noise, and what ε then covers.
+
+A patient trains, validates or tests, and keeps that part throughout a job. Each part can therefore spend a whole ε, and
+the job's ε is the largest of them (parallel composition). The validations share theirs equally.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
+from fedward_protocol.scores import brats
+from fedward_protocol.scores.known_metrics import split_name
+from fedward_protocol.tasks import BuiltInTask
+
+_MOST_REGIONS = 8
+"""With more regions, the noise on each one's Dice would hide it."""
+
+
+@dataclass(frozen=True, slots=True)
+class NoisyScores:
+    """The guarantee for the validation and test patients of a job, which the gateway enforces.
+
+    Attributes:
+        epsilon: of all scores of the job together, for a patient's contribution against none.
+        delta: likewise.
+        validations: the most that leave a site that trains, whatever the hub repeats. One test leaves besides.
+    """
+
+    epsilon: float
+    delta: float
+    validations: int
+
+    @property
+    def mu(self) -> float:
+        """The μ of Gaussian differential privacy."""
+        return gaussian_mu(self.epsilon, self.delta)
+
+    @property
+    def epsilon_of_change(self) -> float:
+        """The ε between two versions of a patient, such as two diagnoses."""
+        return gaussian_epsilon(2 * self.mu, self.delta)
+
+    def releases(self, *, is_test: bool) -> int:
+        """Return how many evaluations of these patients may leave."""
+        return 1 if is_test else self.validations
+
+    def deviation(self, *, is_test: bool) -> float:
+        """Return the standard deviation of the noise on a sum to which a patient adds a length of at most 1."""
+        return math.sqrt(self.releases(is_test=is_test)) / self.mu
+
+
+def noisy_scores(plan: Plan) -> NoisyScores | None:
+    """Return the guarantee of a plan's scores; None if they leave exactly, so that held-out patients have none."""
+    noise = plan.evaluation.noise
+    if noise is None:
+        return None
+    return NoisyScores(noise.epsilon, noise.delta, plan.validations)
+
+
+def meets_limit(plan: Plan, max_epsilon: float | None) -> bool:
+    """Return whether a plan's scores may leave under a policy's `privacy.evaluation.maxEpsilon`."""
+    noise = plan.evaluation.noise
+    return max_epsilon is None or (noise is not None and noise.epsilon <= max_epsilon)
+
+
+def can_have_noise(task: BuiltInTask, metric: str, regions: tuple[str, ...]) -> bool:
+    """Return whether a metric, or that of a region, can leave with noise."""
+    measure, region = split_name(metric, regions)
+    return measure in task.noisy_metrics and not (region and measure == AUC)
+
+
+def noisy_metrics(plan: Plan, *, is_test: bool) -> tuple[str, ...]:
+    """Return the only metrics that leave with noise: the one that selects the model, and in a test a few more."""
+    task = plan.model.built_in_task
+    if task is None:
+        return ()
+    names = [plan.evaluation.metric or task.default_metric]
+    if is_test:
+        names.append(task.default_metric)
+        regions = sorted(plan.data.regions or brats.NAMES)
+        if not plan.data.targets and 1 < len(regions) <= _MOST_REGIONS:
+            names += [f"{task.default_metric}_{region}" for region in regions]
+    return tuple(dict.fromkeys(names))
+
+
+def conflicts(plan: Plan) -> Iterator[str]:
+    """Yield why the guarantee of a plan's noisy scores would not hold, each time with the remedy."""
+    if plan.evaluation.noise is None:
+        return
+    task = plan.model.built_in_task
+    if task is None:
+        yield "noise covers only the scores of the built-in tasks; remove it, or remove the bundle or script"
+        return
+    metric = plan.evaluation.metric or task.default_metric
+    if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
+        yield f"{metric} does not leave with noise; set evaluation.metric to {' or '.join(task.noisy_metrics)}"
+    if plan.training.largest_component:
+        yield "the vote on post-processing would leave without noise; remove training.largestComponent"
+    if plan.evaluation.train_alone:
+        yield "the comparison with a model trained alone would leave without noise; remove evaluation.trainAlone"
+    if not plan.validations:
+        yield "an untrained model is not scored; set model.initial, or raise rounds.count"
