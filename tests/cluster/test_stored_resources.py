@@ -118,11 +118,12 @@ def test_setting_a_default_changes_an_automatic_job(run):
         run(["apply", "-f", "-"], json.dumps(changed(AUTOMATIC, {"spec.training.batchSize": 1})))
 
 
-def test_resources_of_version_0_2_keep_every_field_and_can_be_applied_again(tmp_path):
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
+def test_resources_of_a_release_keep_every_field_and_can_be_applied_again(tmp_path, version):
     training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}
     job = changed(AUTOMATIC, {"spec.training": training, "spec.resources.gpu.count": 1})
     policy = resource("SitePolicy", "north", "default", POLICY | {"privacy": {"minCases": 5}, "keepModels": 3})
-    definitions = [releases.unpacked(releases.VERSIONS["0.2.0"]) / "charts/common/files/crds"]
+    definitions = [releases.unpacked(releases.VERSIONS[version]) / "charts/common/files/crds"]
 
     with upgraded(tmp_path, definitions, (job, policy, PART)) as run:
         assert write_status(run, "fjob", "automatic", planDigest="a" * 64)["training"].items() >= training.items()

@@ -18,7 +18,7 @@ from tests import releases
 
 pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 
-OLD = os.environ.get("FEDWARD_UPGRADE_FROM", "0.2.0")
+OLD = os.environ.get("FEDWARD_UPGRADE_FROM", "0.3.0")
 RELEASE = releases.VERSIONS[OLD]
 NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 SITES = ("north", "west")

@@ -1,4 +1,4 @@
-"""The folder of a run of version 0.2.0, with its journal, ledger, audit log and kept model, opens today."""
+"""The folder of a run of an earlier release, with its journal, ledger, audit log and kept model, opens today."""
 
 import subprocess
 
@@ -20,14 +20,15 @@ def fedward(*arguments, release=None):
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_it_is_reported_hands_out_its_model_and_takes_more_rounds(tmp_path):
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
+def test_it_is_reported_hands_out_its_model_and_takes_more_rounds(tmp_path, version):
     out = tmp_path / "out"
     job = documents(tmp_path).path
     job.write_text(job.read_text() + "  keepModels: 1\n")  # the file ends with the policy of south
     run = ("run", job, *(f"--set={each}" for each in SETTINGS), "--out", out)
-    fedward(*run, "--rounds=2", release=releases.VERSIONS["0.2.0"])
+    fedward(*run, "--rounds=2", release=releases.VERSIONS[version])
     before, rounds, logged = read_result(out), read_closed(out), verify(out / "audit/south")
-    assert before.score is None, "the release wrote it"
+    assert (before.score is None) == (version == "0.2.0"), "the release wrote it"
 
     fedward("report", out)
     fedward("models", "get", "toy", "--from", out / "run/gateways/south", "--out", tmp_path / "kept")

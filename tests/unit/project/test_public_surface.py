@@ -11,7 +11,19 @@ import sys
 import pytest
 import yaml
 from tests import releases
-from tests.releases import RELEASES, ROOT
+from tests.releases import RELEASES, ROOT, VERSIONS
+
+OFFERED = {
+    "0.3.0": {
+        "fedward": {"Federation", "Job", "Scores", "Split", "Task", "classification", "connect", "job", "per_case"},
+        "fedward_cli.api": {"InputError", "Measurement", "Run", "RunFailedError", "open_run", "run"},
+        "fedward_cli.data.split": {"Part", "SplitResult", "split_dataset"},
+        "fedward_protocol.plan": {"Plan"},
+    },
+}
+"""The Python names of each release's manual, by module. Before 0.3.0, every public name was offered."""
+ENTRY_POINTS = ("fedward_node.trainer.__main__", "fedward_imaging.training.pretrained")
+"""The modules that the manual runs with `python -m`."""
 
 COMMANDS = """
 import typer
@@ -126,7 +138,7 @@ def accepts(signature, released):
 
 @pytest.mark.torch
 @pytest.mark.filterwarnings("ignore:.* has moved; import:DeprecationWarning")
-@pytest.mark.parametrize("release", RELEASES[1:])
+@pytest.mark.parametrize("release", [VERSIONS["0.1.0"], VERSIONS["0.2.0"]])
 def test_every_public_name_of_every_module_can_still_be_used(release):
     """Includes the `fedward` module. 91788e6 had no such module, and its internal ones are not restored."""
     tree = releases.unpacked(release)
@@ -142,6 +154,40 @@ def test_every_public_name_of_every_module_can_still_be_used(release):
         else:
             broken += broken_names(ast.parse(source.read_text()), module, name)
     assert not broken, "\n".join(broken)
+
+
+def definition_of(tree, module, name):
+    """Return the statement that defines a name in a release, following the imports that lead to it."""
+    path = module.replace(".", "/")
+    (source,) = [*tree.glob(f"*/{path}.py"), *tree.glob(f"*/{path}/__init__.py")]
+    for node in ast.parse(source.read_text()).body:
+        if isinstance(node, ast.ImportFrom) and name in [each.name for each in node.names]:
+            return definition_of(tree, node.module, name)
+        if isinstance(node, ast.FunctionDef | ast.ClassDef) and node.name == name:
+            return node
+    raise LookupError(f"{module} does not define {name}")
+
+
+@pytest.mark.filterwarnings("ignore:.* has moved; import:DeprecationWarning")
+@pytest.mark.parametrize(("version", "module"), [(version, each) for version in OFFERED for each in OFFERED[version]])
+def test_every_name_of_a_releases_manual_can_still_be_used(version, module):
+    tree = releases.unpacked(VERSIONS[version])
+    definitions = [definition_of(tree, module, name) for name in sorted(OFFERED[version][module])]
+    assert not list(broken_names(ast.Module(definitions, []), importlib.import_module(module), module))
+
+
+@pytest.mark.parametrize("version", OFFERED)
+def test_the_pinned_names_include_the_releases_reference(version):
+    page = (releases.unpacked(VERSIONS[version]) / "docs/reference/python.md").read_text()
+    _, *sections = re.split(r"(?m)^## ", page)
+    documented = {each.split()[0]: set(re.findall(r"(?m)^### (\w+)$", each)) for each in sections}
+    assert documented == {module: OFFERED[version][module] for module in ("fedward", "fedward_cli.api")}
+
+
+@pytest.mark.parametrize("module", ENTRY_POINTS)
+def test_a_module_that_the_manual_runs_stays_where_it_is(module):
+    (source,) = ROOT.glob(f"*/{module.replace('.', '/')}.py")
+    assert source.stem == "__main__" or 'if __name__ == "__main__":' in source.read_text()
 
 
 @pytest.mark.parametrize(
