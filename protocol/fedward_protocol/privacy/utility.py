@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.plan import Filter, GaussianNoise, Percentile, Plan, SparseVector
+from fedward_protocol.privacy.sampled import Sampling
 from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
 
 MOST_NOISE = 0.5
@@ -37,8 +38,8 @@ def _mu(plan: Plan, patients: int) -> float:
     multiplier = training.differential_privacy.noise_multiplier
     if multiplier is None or (task is not None and task.shares_noise):
         return job_mu(plan)
-    steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
-    return min(1.0, training.batch_size / patients) * math.sqrt(steps * plan.rounds.count) / multiplier
+    sampling = Sampling.of(plan, patients)
+    return sampling.rate * math.sqrt(sampling.steps) / multiplier
 
 
 def can_be_estimated(plan: Plan) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-import math
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -13,9 +12,7 @@ import torch
 from fedward_imaging.training.layers import check_layers as check_layers
 from fedward_node.noise import Random
 from fedward_protocol.plan import Plan
-
-_LEAST_NOISE = 0.05
-"""Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
+from fedward_protocol.privacy.sampled import Sampling
 
 _log = logging.getLogger(__name__)
 
@@ -35,13 +32,12 @@ class DpSgd:
     """
 
     def __init__(self, plan: Plan, patients: int) -> None:
-        training = plan.training
-        assert training.differential_privacy is not None
-        self._settings, self._patients = training.differential_privacy, patients
-        self._rate = min(1.0, training.batch_size / patients)
+        assert plan.training.differential_privacy is not None
+        self._settings, self._patients = plan.training.differential_privacy, patients
+        sampling = Sampling.of(plan, patients)
+        self._rate = sampling.rate
         self._random = Random(secrets.token_bytes(32))
-        steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
-        self.noise_multiplier = self._settings.noise_multiplier or self._calibrate(steps * max(1, plan.rounds.count))
+        self.noise_multiplier = sampling.noise_multiplier(self._settings)
 
     def batches(self) -> Iterator[list[tuple[int, int]]]:
         """Yield Poisson samples without end: patients, each with a seed for its crop."""
@@ -75,43 +71,5 @@ class DpSgd:
 
     def privacy_loss(self, steps: int) -> dict[str, float]:
         """Return the ε and δ of so many steps, as arguments of `task.submit`."""
-        return {"epsilon": self._epsilon(self.noise_multiplier, steps), "delta": self._settings.delta}
-
-    def _calibrate(self, steps: int) -> float:
-        """Return the least noise multiplier, to 0.1 %, with which so many steps stay within `target_epsilon`.
-
-        dp-accounting's own search would use one discretisation for all multipliers.
-        """
-        target = self._settings.target_epsilon
-        assert target is not None
-        too_little = _LEAST_NOISE
-        enough = 1.0
-        while self._epsilon(enough, steps) > target:
-            too_little = enough
-            enough *= 2
-        while enough > 1.001 * too_little:
-            middle = (too_little + enough) / 2
-            if self._epsilon(middle, steps) > target:
-                too_little = middle
-            else:
-                enough = middle
-        return enough
-
-    def _epsilon(self, noise_multiplier: float, steps: int) -> float:
-        from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
-        from dp_accounting.pld import PLDAccountant
-
-        step = PoissonSampledDpEvent(self._rate, GaussianDpEvent(noise_multiplier))
-        accountant = PLDAccountant(value_discretization_interval=_interval(self._rate, noise_multiplier))
-        accountant.compose(SelfComposedDpEvent(step, steps))
-        return float(accountant.get_epsilon(self._settings.delta))
-
-
-def _interval(rate: float, noise_multiplier: float) -> float:
-    """Return the width to which privacy losses are rounded; ε is an upper bound with any.
-
-    Rounding adds to the loss of every step, so it must be small beside that loss's standard deviation. A width that
-    is always small would take gigabytes where the losses are large.
-    """
-    deviation = rate * math.sqrt(math.expm1(noise_multiplier**-2))
-    return min(1e-3, deviation / 5)
+        delta = self._settings.delta
+        return {"epsilon": Sampling(self._rate, steps).epsilon(self.noise_multiplier, delta), "delta": delta}

@@ -1,0 +1,70 @@
+"""The privacy loss of DP-SGD, whose steps sample patients. Computing an ε needs the package dp-accounting."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from fedward_protocol.plan import DifferentialPrivacy, Plan
+
+_LEAST_NOISE = 0.05
+"""Where the search for a noise multiplier ends; the accountant's memory grows with 1 / noise²."""
+_WIDEST_INTERVAL = 1e-3
+
+
+@dataclass(frozen=True, slots=True)
+class Sampling:
+    """So many steps, each of which draws every patient with the probability `rate`."""
+
+    rate: float
+    steps: int
+
+    @classmethod
+    def of(cls, plan: Plan, patients: int) -> Sampling:
+        """Return the steps of all planned rounds at a site with so many training patients."""
+        training = plan.training
+        steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
+        return cls(min(1.0, training.batch_size / patients), steps * max(1, plan.rounds.count))
+
+    def noise_multiplier(self, settings: DifferentialPrivacy) -> float:
+        """Return the job's multiplier, or else the least one, to 0.1 %, that stays within `target_epsilon`.
+
+        dp-accounting's own search would use one discretisation for all multipliers.
+        """
+        if settings.noise_multiplier is not None:
+            return settings.noise_multiplier
+        target = settings.target_epsilon
+        assert target is not None
+        too_little = _LEAST_NOISE
+        enough = 1.0
+        while self.epsilon(enough, settings.delta) > target:
+            too_little = enough
+            enough *= 2
+        while enough > 1.001 * too_little:
+            middle = (too_little + enough) / 2
+            if self.epsilon(middle, settings.delta) > target:
+                too_little = middle
+            else:
+                enough = middle
+        return enough
+
+    def epsilon(self, noise_multiplier: float, delta: float, *, is_changed: bool = False) -> float:
+        """Return the ε of a patient's presence, or with `is_changed` that of two versions of a patient's data."""
+        from dp_accounting import GaussianDpEvent, NeighboringRelation, PoissonSampledDpEvent, SelfComposedDpEvent
+        from dp_accounting.pld import PLDAccountant
+
+        relation = NeighboringRelation.REPLACE_ONE if is_changed else NeighboringRelation.ADD_OR_REMOVE_ONE
+        step = PoissonSampledDpEvent(self.rate, GaussianDpEvent(noise_multiplier))
+        accountant = PLDAccountant(relation, value_discretization_interval=_interval(self.rate, noise_multiplier))
+        accountant.compose(SelfComposedDpEvent(step, self.steps))
+        return float(accountant.get_epsilon(delta))
+
+
+def _interval(rate: float, noise_multiplier: float) -> float:
+    """Return the width to which privacy losses are rounded; ε is an upper bound with any.
+
+    Rounding adds to the loss of every step, so it must be small beside that loss's standard deviation. A width that
+    is always small would take gigabytes where the losses are large.
+    """
+    deviation = rate * math.sqrt(math.expm1(noise_multiplier**-2))
+    return min(_WIDEST_INTERVAL, deviation / 5)
