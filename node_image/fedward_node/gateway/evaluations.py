@@ -14,9 +14,9 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
 from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -49,12 +49,17 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
         return
 
     histograms = _protected(given.histograms, min_cases)
-    withheld = _means_of_withheld_classes(given.histograms, histograms)
-    withheld |= _means_of_few_patients(leaving.metrics, given.moments, min_cases)
+    rounded = _counts_with_small_complement(leaving.metrics, given.moments, min_cases)
+    withheld = _means_of_few_patients(leaving.metrics, given.moments, min_cases)
+    withheld |= {name for name, mean in received.metrics.items() if mean.count and name not in leaving.metrics}
+    counts = {name: mean.count for name, mean in received.metrics.items() if mean.count}
+    withheld |= revealing_metrics(counts, withheld, rounded, keep=plan.evaluation.metric)
+    if _has_withheld_class(given.histograms, histograms):
+        # Every mean includes that class: the accuracy of a model that always predicts it is its size.
+        withheld = set(leaving.metrics)
     names = [name for name in leaving.metrics if name not in withheld]
     names = most_important(names, plan.evaluation.metric, allowance.most_metrics)
 
-    rounded = _counts_with_small_complement(leaving.metrics, given.moments, min_cases)
     exact = [name for name in names if name not in rounded]
     summaries = Summaries(
         moments=_of_enough_patients(given.moments, exact, min_cases) if allowance.has_moments else {},
@@ -66,10 +71,8 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
     _replace_scores(leaving, means, summaries)
 
 
-def _means_of_withheld_classes(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> set[str]:
-    """Return the AUC if a class is withheld, because it is a mean that includes that class."""
-    withheld = [name for name in given if released[name] == _WITHHELD and given[name] != _WITHHELD]
-    return {AUC} if withheld else set()
+def _has_withheld_class(given: Mapping[str, Histogram], released: Mapping[str, Histogram]) -> bool:
+    return any(released[name] == _WITHHELD and given[name] != _WITHHELD for name in given)
 
 
 def _means_of_few_patients(names: Collection[str], moments: Mapping[str, Moments], min_cases: int) -> set[str]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from fedward_protocol.plan import MOST_METRICS, needed_metrics
 from fedward_protocol.scores.known_metrics import METRICS
 
 MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.region_rank) if each.region_rank)
 """What is measured of each region. If a job allows too few metrics, the last ones are reported only as means."""
+_ET_PRESENT = "dice_et_present"
+"""`dice_et` without the cases that have no enhancing tumour."""
 
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
@@ -16,8 +18,35 @@ def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_
     means = [metric for metric in MEASURES if with_surface_dice or metric != "surface_dice"]
     names = list(means)
     if "et" in regions and len(means) + 2 * len(regions) < needed_metrics(len(regions)):
-        names.append("dice_et_present")
+        names.append(_ET_PRESENT)
     for metric in means:
         if len(names) + len(regions) <= most:
             names += [f"{metric}_{region}" for region in regions]
     return names
+
+
+def revealing_metrics(
+    counts: Mapping[str, int], withheld: Collection[str], without_count: Collection[str], keep: str
+) -> set[str]:
+    """Return the further metrics to withhold, because a withheld number could be computed from them.
+
+    Args:
+        counts: the cases of each metric of an evaluation.
+        withheld: those of them that describe too few patients.
+        without_count: those that may leave only without their number of cases.
+        keep: the metric that selects the model; another one is withheld instead where that suffices.
+    """
+    found = set()
+    if _ET_PRESENT in withheld:  # the other cases add only fixed values to these
+        found |= {f"{measure}_et" for measure in MEASURES} & counts.keys()
+    elif _ET_PRESENT in without_count and "dice_et" in counts:
+        found.add(_ET_PRESENT)
+    for measure in (each for each in MEASURES if each in counts):
+        regions = {name for name in counts if name.startswith(f"{measure}_") and name != _ET_PRESENT}
+        hidden = regions & {*withheld, *found}
+        are_mixed = hidden == regions and len(regions) > 1
+        if hidden and not are_mixed:
+            # The mean over all regions minus the other regions would be the hidden ones.
+            others = sorted(regions - hidden - {keep}, key=lambda name: (counts[name], name))
+            found.add(others[0] if others else measure)
+    return found

@@ -26,12 +26,12 @@ async def study(site):
     return site
 
 
-async def answer(site, summaries, *, asked=True, test=True, digest=bytes(32), **token):
+async def answer(site, summaries, *, asked=True, test=True, digest=bytes(32), means=MEANS, **token):
     call = await site.connect(site.hello(training_cases=50), **token)
     await site.hub.receive("hello")
     site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(digest=digest), test=asked)))
     await call.read()
-    evaluation = pb.Evaluation(model_digest=digest, metrics=MEANS, summaries=summaries.message(), test=test)
+    evaluation = pb.Evaluation(model_digest=digest, metrics=means, summaries=summaries.message(), test=test)
     await call.write(pb.SiteMessage(evaluation=evaluation))
     return call
 
@@ -69,7 +69,45 @@ async def test_a_rare_class_does_not_follow_from_the_other_classes(study):
     given = histograms(np.random.default_rng(0).dirichlet([1, 1, 1], len(labels)), labels)
     left = await leaving(study, Summaries(histograms=given), min_cases=5)
     assert [each == Histogram() for each in Summaries.read(left.summaries).histograms.values()] == [False, True, True]
-    assert "auc" not in left.metrics
+    assert not left.metrics
+
+
+@pytest.mark.parametrize(("ill", "names"), [(1, set()), (10, {"accuracy", "log_loss"})])
+async def test_the_size_of_a_withheld_class_does_not_leave_as_an_accuracy(connected_site, hub, make_update, ill, names):
+    labels = np.arange(30) < ill  # the model calls everybody healthy
+    values = {"accuracy": 1.0 - labels, "log_loss": -np.log(np.where(labels, 0.1, 0.9))}
+    report = (update := make_update()).header.report
+    update.header.samples = 50
+    report.ClearField("metrics")
+    for name, each in values.items():
+        report.metrics[name].CopyFrom(pb.MeanMetric(sum=each.sum(), count=30))
+    moments = {name: summarise(each) for name, each in values.items()}
+    report.summaries.CopyFrom(Summaries(moments, histograms(np.full(30, 0.1), labels)).message())
+    await connected_site.submit(update, min_cases=10)
+    left = hub.headers[0].report
+    assert set(left.metrics) == set(left.summaries.moments) == names
+
+
+BRATS = {"dice": 20, "dice_wt": 20, "dice_tc": 20, "dice_et": 20, "hd95": 20, "hd95_wt": 20, "hd95_et": 20}
+
+
+@pytest.mark.parametrize(
+    ("counts", "metric", "names"),
+    [
+        ({"dice": 20, "dice_a": 20, "dice_b": 9, "dice_c": 2}, "dice", {"dice", "dice_a"}),
+        ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice_a", {"dice_a"}),
+        ({"dice": 20, "dice_a": 20, "dice_b": 9}, "dice", {"dice", "dice_a", "dice_b"}),
+        (BRATS | {"dice_et_present": 2}, "dice", {"dice", "dice_wt", "hd95"}),
+        (BRATS | {"dice_et_present": 19}, "dice", set(BRATS)),
+        (BRATS | {"dice_et_present": 10}, "dice", {*BRATS, "dice_et_present"}),
+    ],
+)
+async def test_a_rare_region_does_not_follow_from_the_other_scores(site, counts, metric, names):
+    site.plan = site.plan.model_copy(update={"evaluation": Evaluation(metric=metric)})
+    means = {name: pb.MeanMetric(sum=count / 2, count=count) for name, count in counts.items()}
+    moments = {name: summarise([0.5] * count) for name, count in counts.items()}
+    left = await leaving(site, Summaries(moments), asked=False, test=False, means=means, min_cases=5)
+    assert set(left.metrics) == set(left.summaries.moments) == names
 
 
 async def test_a_policy_caps_metrics_and_withholds_summaries(study):
