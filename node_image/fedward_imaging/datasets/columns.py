@@ -7,13 +7,15 @@ from collections.abc import Sequence
 
 from fedward_imaging.datasets.tables import Row, Table
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
+from fedward_protocol.datasets.name_index import CASE as CASE
+from fedward_protocol.datasets.name_index import FILE as FILE
+from fedward_protocol.datasets.name_index import NUMBER as _NUMBER
+from fedward_protocol.datasets.name_index import PATIENT as PATIENT
+from fedward_protocol.datasets.name_index import ROUNDED, without_decimals
+from fedward_protocol.datasets.name_index import UNSPECIFIC as UNSPECIFIC
+from fedward_protocol.datasets.name_index import has_role as has_role
 from fedward_protocol.reasons import RefusedError
 
-_NUMBER = "(id|uid|no|nr|num|number|nummer|code)"
-FILE = re.compile(r"(image|img|scan|picture|volume)s?(file)?(path|name|id|index)?|file(name|path)?|path")
-CASE = re.compile(rf"case(name|{_NUMBER})?")
-UNSPECIFIC = re.compile("name|id")
-PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){_NUMBER}?|pid|mrn")
 ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
 SPLIT = re.compile("split")
 _ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
@@ -23,7 +25,6 @@ PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|tra
 
 _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
-_ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
 
 
 class ColumnMissingError(RefusedError):
@@ -37,11 +38,6 @@ class ColumnMissingError(RefusedError):
         refused = table.invalid(detail)
         super().__init__(refused.reason, refused.detail)
         self.columns = tuple(filter(None, table.columns))
-
-
-def has_role(name: str, role: re.Pattern[str]) -> bool:
-    """Return whether a column's name stands for a role: "Patient-ID" and "patient_id" both name the patient."""
-    return role.fullmatch(re.sub(r"[\W_]+", "", class_name(name))) is not None
 
 
 def is_key(name: str) -> bool:
@@ -104,8 +100,7 @@ def identifier_in(table: Table, row: Row, column: int) -> str:
         RefusedError: a spreadsheet has rounded it.
     """
     cell = row.cells[column]
-    if _ROUNDED.fullmatch(cell):
+    if ROUNDED.fullmatch(cell):
         detail = f"has a name in line {row.line} that a spreadsheet has rounded to a number such as 1.2E+11"
         raise table.invalid(f"{detail}; format column {column + 1} as text, and fill it again")
-    whole = re.fullmatch(r"(\d+)[.,]00?", cell)  # 4.000 may be four thousand
-    return whole[1] if whole else cell
+    return without_decimals(cell)

@@ -18,6 +18,7 @@ from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.name_index import Named, NameIndex
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -66,49 +67,12 @@ def possible_targets(table: Table) -> list[str]:
     return list(targets.values())[:MOST_TARGETS]
 
 
-class _Index:
-    """Finds the scans that a cell means: by name, by a file with or without its folders and ending, or by a folder."""
+def _index_of(root: Path, scans: Sequence[Case]) -> NameIndex:
+    def named(scan: Case) -> Named:
+        files = [Path(os.path.relpath(path, root)).as_posix() for path in scan.files]
+        return Named([scan.name], [scan.patient or ""], files)
 
-    def __init__(self, root: Path, scans: Sequence[Case]) -> None:
-        self._by_name: dict[str, set[int]] = defaultdict(set)
-        self._by_end_of_path: dict[str, set[int]] = defaultdict(set)
-        self._by_whole_path: dict[str, set[int]] = defaultdict(set)
-        self._by_folder: dict[str, set[int]] = defaultdict(set)
-        self._by_number: dict[str, set[int]] = defaultdict(set)
-        self._by_patient: dict[str, set[int]] = defaultdict(set)
-        for index, scan in enumerate(scans):
-            self._by_name[caseless(scan.name)].add(index)
-            self._by_number[scan.name.lstrip("0")].add(index)
-            self._by_patient[caseless(scan.patient or "")].add(index)
-            for path in scan.files:
-                relative = caseless(Path(os.path.relpath(path, root)).as_posix())
-                for spelling in (relative, stem_of(relative), stem_of(relative).removesuffix("_0000")):
-                    self._by_whole_path[spelling].add(index)
-                    for end in _ends(spelling):
-                        self._by_end_of_path[end].add(index)
-                for end in _ends(relative.rpartition("/")[0]):
-                    self._by_folder[end].add(index)
-
-    def find(self, cell: str, *, is_patient: bool = False) -> set[int]:
-        """Return the positions of the scans that fit a cell best."""
-        path = "/".join(part for part in re.split(r"[/\\]", caseless(cell)) if part not in ("", "."))
-        if not path:
-            return set()
-        lookups = [(self._by_patient, caseless(cell))] if is_patient else []
-        for spelling in (path, stem_of(path)):
-            lookups += [(self._by_name, spelling), (self._by_whole_path, spelling), (self._by_end_of_path, spelling)]
-            # The table may give the path that the file had on another computer.
-            lookups += [(self._by_whole_path, end) for end in _ends(spelling)]
-        lookups.append((self._by_folder, path))
-        if path.isdecimal():  # a spreadsheet removes leading zeros
-            lookups.append((self._by_number, path.lstrip("0")))
-        return next((index[key] for index, key in lookups if key in index), set())
-
-
-def _ends(path: str) -> list[str]:
-    """Return a/b/c, b/c and c."""
-    parts = path.split("/")
-    return ["/".join(parts[start:]) for start in range(len(parts))]
+    return NameIndex(map(named, scans), stem_of)
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +91,7 @@ def with_rows(root: Path, table: Table, scans: Sequence[Case], targets: Sequence
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
     """
-    index = _Index(root, scans)
+    index = _index_of(root, scans)
     layout = _layout(table, index, targets)
     is_by_patient = layout.case == layout.patient
     rows: dict[int, list[Row]] = defaultdict(list)
@@ -173,14 +137,14 @@ def unused_column_notices(table: Table, cases: Sequence[Case]) -> tuple[Notice, 
     return notices
 
 
-def _layout(table: Table, index: _Index, targets: Sequence[str]) -> _Layout:
+def _layout(table: Table, index: NameIndex, targets: Sequence[str]) -> _Layout:
     patient = columns.only_column(table, columns.columns_with(table, columns.PATIENT), "the patient")
     split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
     positions = {target: columns.target_column(table, target) for target in targets}
     return _Layout(_case_column(table, index, patient, {*positions.values()}), patient, split, positions)
 
 
-def _case_column(table: Table, index: _Index, patient: int | None, targets: set[int]) -> int:
+def _case_column(table: Table, index: NameIndex, patient: int | None, targets: set[int]) -> int:
     """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
 
     def found(column: int) -> list[set[int]]:

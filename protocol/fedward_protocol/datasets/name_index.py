@@ -1,0 +1,114 @@
+"""Find the cases that a person's table or list names. labels.csv and the opt-outs both follow these rules."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.identifiers import caseless
+
+NUMBER = "(id|uid|no|nr|num|number|nummer|code)"
+FILE = re.compile(r"(image|img|scan|picture|volume)s?(file)?(path|name|id|index)?|file(name|path)?|path")
+CASE = re.compile(rf"case(name|{NUMBER})?")
+UNSPECIFIC = re.compile("name|id")
+PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant){NUMBER}?|pid|mrn")
+"""The headings of the columns that name files, cases, either, and patients."""
+
+ROUNDED = re.compile(r"\d([.,]\d+)?E\+\d+")
+"""A long number of which a spreadsheet has kept only the first digits."""
+
+
+def has_role(name: str, role: re.Pattern[str]) -> bool:
+    """Return whether a column's name stands for a role: "Patient-ID" and "patient_id" both name the patient."""
+    return role.fullmatch(re.sub(r"[\W_]+", "", class_name(name))) is not None
+
+
+def without_decimals(cell: str) -> str:
+    """Return a name without the decimals that a spreadsheet adds to a number."""
+    whole = re.fullmatch(r"(\d+)[.,]00?", cell)  # 4.000 may be four thousand
+    return whole[1] if whole else cell
+
+
+@dataclass(frozen=True, slots=True)
+class Named:
+    """The names of one case.
+
+    Attributes:
+        files: relative to the data set's folder, with forward slashes.
+    """
+
+    names: Sequence[str]
+    patients: Sequence[str]
+    files: Sequence[str]
+
+
+class NameIndex:
+    """Finds the cases that a cell means: by name, by a file with or without its folders and ending, or by a folder.
+
+    Args:
+        cases: every result is a set of positions among these.
+        stem_of: removes the ending from a file's name or path.
+    """
+
+    def __init__(self, cases: Iterable[Named], stem_of: Callable[[str], str]) -> None:
+        self._stem_of = stem_of
+        self._by_name: dict[str, set[int]] = defaultdict(set)
+        self._by_end_of_path: dict[str, set[int]] = defaultdict(set)
+        self._by_whole_path: dict[str, set[int]] = defaultdict(set)
+        self._by_folder: dict[str, set[int]] = defaultdict(set)
+        self._by_number: dict[str, set[int]] = defaultdict(set)
+        self._by_patient: dict[str, set[int]] = defaultdict(set)
+        self._by_patient_number: dict[str, set[int]] = defaultdict(set)
+        for index, case in enumerate(cases):
+            for name in case.names:
+                self._by_name[caseless(name)].add(index)
+                self._by_number[name.lstrip("0")].add(index)
+            for patient in filter(None, case.patients):
+                self._by_patient[caseless(patient)].add(index)
+                self._by_patient_number[patient.lstrip("0")].add(index)
+            for relative in map(caseless, case.files):
+                for spelling in (relative, stem_of(relative), stem_of(relative).removesuffix("_0000")):
+                    self._by_whole_path[spelling].add(index)
+                    for end in _ends(spelling):
+                        self._by_end_of_path[end].add(index)
+                for end in _ends(relative.rpartition("/")[0]):
+                    self._by_folder[end].add(index)
+
+    def find(self, cell: str, *, is_patient: bool = False) -> set[int]:
+        """Return the cases that fit a cell best."""
+        path = _path_in(cell)
+        if not path:
+            return set()
+        lookups = [(self._by_patient, caseless(cell))] if is_patient else []
+        for spelling in (path, self._stem_of(path)):
+            lookups += [(self._by_name, spelling), (self._by_whole_path, spelling), (self._by_end_of_path, spelling)]
+            # The table may give the path that the file had on another computer.
+            lookups += [(self._by_whole_path, end) for end in _ends(spelling)]
+        lookups.append((self._by_folder, path))
+        if path.isdecimal():  # a spreadsheet removes leading zeros
+            lookups.append((self._by_number, path.lstrip("0")))
+        found = next((index[key] for index, key in lookups if key in index), set())
+        return found or (self.find_patient(cell) if is_patient else set())
+
+    def find_patient(self, cell: str) -> set[int]:
+        """Return the cases whose patient has this name, or this number after leading zeros."""
+        name = caseless(cell)
+        by_number = self._by_patient_number.get(name.lstrip("0")) if name.isdecimal() else None
+        return self._by_patient.get(name) or by_number or set()
+
+    def find_folder(self, cell: str) -> set[int]:
+        """Return the cases that have a file in a folder of this name."""
+        return self._by_folder.get(_path_in(cell), set())
+
+
+def _path_in(cell: str) -> str:
+    return "/".join(part for part in re.split(r"[/\\]", caseless(cell)) if part not in ("", "."))
+
+
+def _ends(path: str) -> list[str]:
+    """Return a/b/c, b/c and c."""
+    parts = path.split("/")
+    return ["/".join(parts[start:]) for start in range(len(parts))]

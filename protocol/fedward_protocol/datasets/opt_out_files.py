@@ -1,0 +1,76 @@
+"""Find the files of a data set that may list opt-outs."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path, PurePath
+
+FILE = "opt-out.txt"
+OPT_OUT = re.compile(r"opt(ed|ing)?[\W_]*out(?!put|come|lier|line|er)s?", re.IGNORECASE)
+"""Anywhere in the name of a file or of its folders."""
+SIMILAR = re.compile(
+    r"withdrawn|withdrawals|consents?[\W_]*(withdr|revo)|(withdr|revo)[a-z]*[\W_]*consent|(?<![a-z])no[\W_]*consent"
+    r"|widerspr(uch|üche|u\u0308che|ueche)|widerruf",
+    re.IGNORECASE,
+)
+"""In the name of a text or a document. It may also be about something else, so it is never read."""
+
+TEXTS = (".txt", ".text", ".csv", ".tsv", ".lst", ".list")
+DOCUMENTS = (
+    *(".xls", ".xlsx", ".xlsm", ".xlsb", ".ods", ".numbers", ".doc", ".docx", ".odt", ".pages", ".rtf", ".pdf"),
+    *(".json", ".jsonl", ".xml", ".yaml", ".yml", ".htm", ".html", ".md", ".eml", ".msg", ".zip"),
+)
+_OF_TOOLS = re.compile(r"(~\$|\.~lock\.|\._|\.#).*|\..*\.sw[a-p]|.*~|#.*#|.*:Zone\.Identifier|Thumbs\.db|\.DS_Store")
+"""What editors and operating systems put beside a file."""
+
+
+def may_be_opt_out_list(path: str | PurePath) -> bool:
+    """Return whether a file is read as a list of opt-outs, or stops the site because it may be one.
+
+    Args:
+        path: relative to the data set's folder. A name alone misses the files in a folder such as `opt-outs`.
+    """
+    *folders, name = os.fspath(path).split(os.sep)  # noqa: PTH206 - called for every file
+    is_similar = name.lower().endswith((*TEXTS, *DOCUMENTS)) and SIMILAR.search(name)
+    return bool(is_similar or any(map(OPT_OUT.search, (name, *folders)))) and not _OF_TOOLS.fullmatch(name)
+
+
+def find_lists(root: Path, *, is_deep: bool = True) -> list[Path]:
+    """Return the files that may be lists, relative to the data set's folder. Hidden folders are not searched.
+
+    Args:
+        root: the data set's folder.
+        is_deep: also search its sub-folders. One that cannot be opened is skipped, as its cases are.
+
+    Raises:
+        OSError: the folder itself cannot be opened.
+    """
+    if not root.is_dir():
+        return []
+    next(root.iterdir(), None)
+    found = []
+    visited = set()
+    for folder, folders, names in os.walk(root, followlinks=True):
+        status = Path(folder).stat()
+        if (status.st_dev, status.st_ino) in visited:
+            folders.clear()
+            continue
+        visited.add((status.st_dev, status.st_ino))
+        folders[:] = sorted(name for name in folders if is_deep and not name.startswith("."))
+        relative = os.path.relpath(folder, root)
+        found += [Path(relative, name) for name in names if may_be_opt_out_list(f"{relative}{os.sep}{name}")]
+    return sorted(found)
+
+
+def shown_name(path: Path) -> str:
+    """Return a pattern for a list's path, such as */opt-out*.txt. The rest of its name may be a patient's."""
+    *folders, name = path.parts
+    word = OPT_OUT.search(name) or SIMILAR.search(name)
+    ending = path.suffix if path.suffix.lower() in (*TEXTS, *DOCUMENTS) else ""
+    if word is None:
+        in_folder = next(filter(None, map(OPT_OUT.search, folders)))
+        return f"*{in_folder[0]}*/*{ending}"
+    before = "*" if word.start() else ""
+    after = "" if name[word.end() :] == ending else "*"
+    return f"{'*/' if folders else ''}{before}{word[0]}{after}{ending}"
