@@ -13,6 +13,7 @@ from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.columns import ColumnMissingError
 from fedward_imaging.datasets.notices import Notice
+from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import Survey, survey
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.comparison import Difference, compare_sites, listed
@@ -63,7 +64,7 @@ def check_folders(
             advance = partial(progress, f"reading {folder}")
             surveys[folder] = survey(folder, data, threads=threads, targets=targets, any_task=True, progress=advance)
         except RefusedError as refused:
-            message, _, advice = refused.detail.partition("; ")
+            message, _, advice = explain(refused).partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"
             if isinstance(refused, ColumnMissingError):
                 message += f", only {listed(refused.columns, 20)}"
@@ -77,6 +78,7 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "folder": str(folder),
         "inspection": found.inspection.model_dump(mode="json", exclude_none=True),
         "statistics": found.statistics.model_dump(mode="json", by_alias=True) if found.statistics else None,
+        "account": asdict(found.account) if found.account else None,
         "problems": list(map(asdict, found.problems)),
         "warnings": list(map(asdict, found.notices)),
     }

@@ -23,6 +23,7 @@ from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.label_table import has_table
 from fedward_imaging.datasets.members import check_members, only_read
 from fedward_imaging.datasets.notices import notices_of
+from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.split_files import follow_split_json
 from fedward_imaging.survey.site import find_folder, problems_of
 from fedward_protocol.datasets.enrolment import Enrolment
@@ -112,7 +113,7 @@ def split_dataset(
         cases = _used_cases(source, folder, checked, data)
         original = read_source(source, folder, layout, classes)
     except RefusedError as refused:
-        raise InputError(f"{source}: {refused.detail}") from None
+        raise InputError(f"{source}: {explain(refused)}") from None
     if classes and not folder.targets:
         cases = classes.add_to(cases)
     groups = _distribute(cases, sites, shares, test, seed)
@@ -142,7 +143,7 @@ def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None,
     try:
         return Classes.of(find_classified(source, None, layout)) if has_table(walk(source)[0]) else None, []
     except RefusedError as refused:
-        message, _, remedy = refused.detail.partition("; ")
+        message, _, remedy = explain(refused).partition("; ")
         return None, [Notice(NoticeCode.FILES_UNUSED, 1, f"the table of labels is not copied: {message}", remedy)]
 
 

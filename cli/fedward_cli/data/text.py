@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from fedward_cli.data.check import Report
 from fedward_cli.data.split import TEST, SplitResult
 from fedward_cli.errors import visible as visible
+from fedward_imaging.datasets.account import Account, Role
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.survey import Survey
 from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
@@ -43,7 +44,11 @@ def survey_text(title: str, found: Survey) -> str:
         counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
         lines.append(_row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation"))
     if found.statistics:
+        source = f", {found.account.sources['patients']}" if found.account else ""
+        lines.append(_row("patients", f"{found.statistics.patients}{source}"))
         lines += _statistics(found.statistics)
+    if found.account:
+        lines += _account(found.account)
     lines += _notices("problem", found.problems)
     lines += _notices("warning", found.notices)
     return "\n".join(lines)
@@ -101,7 +106,6 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
     spacing = f"{per_axis(statistics.spacing)} {unit}"
     if statistics.fine_spacing != statistics.coarse_spacing:
         spacing += f", mostly from {per_axis(statistics.fine_spacing)} to {per_axis(statistics.coarse_spacing)}"
-    yield _row("patients", str(statistics.patients))
     yield _row("format", f"{statistics.format}, {dimensions}D")
     yield _row("spacing", spacing)
     yield _row("size", f"{per_axis(statistics.extent)} {unit}")
@@ -120,6 +124,18 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
     if statistics.sided_axes:
         axes = ", ".join(_AXES[dimensions][axis] for axis in statistics.sided_axes)
         yield _row("sides", f"labels keep their order {axes}")
+
+
+def _account(account: Account) -> Iterator[str]:
+    """Show where scans, labels and split come from, and what is left aside."""
+    yield _row("files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED))
+    if account.columns:
+        yield _row("columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items()))
+    if "classes" in account.sources:
+        yield _row("classes", account.sources["classes"])
+    yield _row("split", account.sources["split"])
+    for group in account.groups(Role.UNUSED):
+        yield _row(group.role, str(group))
 
 
 def _labels(statistics: Statistics) -> Iterator[str]:
@@ -148,6 +164,8 @@ def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
         if notice.cases:
             yield _row("in", f"{_counted(len(notice.cases), 'case')}: {listed(notice.cases, 3)}")
         yield _remedy(notice.remedy)
+        if notice.setting:
+            yield " " * _INDENT + visible(notice.setting)
     for code, count in seen.items():
         if count > _MOST_OF_A_CODE:
             yield ""

@@ -12,15 +12,16 @@ from fedward_protocol.plan import Training
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A warning with the names of its cases, which only the terminal shows."""
+    """A warning with what only the terminal shows: the names of its cases, and a `hint` that may name columns."""
 
     warning: DataWarning
     cases: tuple[str, ...] = ()
+    hint: str = ""
 
     def __str__(self) -> str:
         warning = self.warning
         cases = f" ({listed(self.cases, 3)})" if self.cases else ""
-        remedy = f"\n    {warning.remedy}" if warning.remedy else ""
+        remedy = "".join(f"\n    {line}" for line in (warning.remedy, self.hint) if line)
         return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
 
 

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
+from fedward_cli.errors import visible
 from fedward_cli.jobs.findings import Finding, SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import cores
@@ -26,6 +27,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     Raises:
         InputError: a site has no folder.
     """
+    from fedward_imaging.datasets.refusals import explain
     from fedward_imaging.survey import survey
 
     # The findings say the same as the reader's log, once.
@@ -42,8 +44,11 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
             surveyed = survey(folder, spec.data, seed=spec.seed, threads=threads, min_cases=min_cases, targets=targets)
         except RefusedError as error:
             message = error.detail or describe(error.reason)
-            found.findings.append(Finding(DataWarning(code=error.reason, sites=(site,), message=message)))
+            warning = DataWarning(code=error.reason, sites=(site,), message=message)
+            found.findings.append(Finding(warning, hint="" if explain(error) == error.detail else explain(error)))
             continue
+        if surveyed.account:
+            say(visible(f"{site}: {surveyed.account.line()}"))
         found.findings += _findings(site, surveyed.problems, "skipped")
         found.findings += _findings(site, surveyed.notices, "affected")
         if surveyed.statistics:
@@ -58,4 +63,5 @@ def _findings(site: str, notices: list[Notice], effect: str) -> Iterator[Finding
     for notice in notices:
         count = len(notice.cases)
         message = f"{notice.message}; {count} case{'' if count == 1 else 's'} {effect}" if count else notice.message
-        yield Finding(DataWarning(code=notice.code, sites=(site,), message=message, remedy=notice.remedy), notice.cases)
+        warning = DataWarning(code=notice.code, sites=(site,), message=message, remedy=notice.remedy)
+        yield Finding(warning, notice.cases, notice.setting)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Generic, TypeVar
 
@@ -82,18 +82,25 @@ class Case:
 
 @dataclass(frozen=True, slots=True)
 class Notice:
-    """A warning about a data set. Only `cases` holds names, and must stay at the site."""
+    """A warning about a data set. Only `cases` and `setting` hold names, and must stay at the site.
+
+    Attributes:
+        setting: the line of dataset.json that the remedy refers to.
+    """
 
     code: str
     count: int
     message: str
     remedy: str
     cases: tuple[str, ...] = ()
+    setting: str = ""
 
 
-def notice_about(cases: Sequence[str], code: NoticeCode, message: str, remedy: str) -> tuple[Notice, ...]:
+def notice_about(
+    cases: Sequence[str], code: NoticeCode, message: str, remedy: str, setting: str = ""
+) -> tuple[Notice, ...]:
     """Return one warning about these cases, or none if there are none."""
-    return (Notice(code, len(cases), message, remedy, tuple(cases)),) if cases else ()
+    return (Notice(code, len(cases), message, remedy, tuple(cases), setting),) if cases else ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +125,11 @@ class Folder:
         declares_order: dataset.json gives the painting order.
         targets: what is classified; none if the cases are to be segmented.
         declared_targets: those that dataset.json lists.
-        table: its table of labels, if that was read.
+        table: its table of labels, if that was read; the first, if there are several.
+        tables: all that were read.
+        sources: for the account, where its "classes", "patients" and "split" come from, as far as it gives them.
+        columns: for the account, those of its tables by what they are read as.
+        unused: for the account, the files that the reader has left aside, with the reason.
     """
 
     format: str
@@ -139,6 +150,14 @@ class Folder:
     targets: tuple[str, ...] = ()
     declared_targets: tuple[str, ...] = ()
     table: Path | None = None
+    tables: tuple[Path, ...] = ()
+    sources: Mapping[str, str] = field(default_factory=dict)
+    columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    unused: Mapping[Path, str] = field(default_factory=dict)
+
+    def with_source(self, topic: str, source: str) -> Folder:
+        """Return the folder with the source of its "classes", "patients" or "split"."""
+        return replace(self, sources={**self.sources, topic: source})
 
     def is_unclassified(self, case: Case) -> bool:
         """Return whether a case is left out because none of its classes is known, which is no fault."""

@@ -79,6 +79,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         notices += unused_column_notices(table, cases)
     if not any(case.side == VALIDATION for case in cases):
         cases = [replace(case, side=None) if case.side == TRAINING else case for case in cases]
+    folder = folder.with_source("classes", path.name if path else "the folders")
     return replace(
         folder,
         format=TABLE_FORMAT if table else FOLDERS_FORMAT,
@@ -88,6 +89,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         targets=tuple(wanted),
         declared_targets=description.targets,
         table=path,
+        tables=(path,) if path else (),
     )
 
 

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.visits import suspected_visits
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
@@ -69,7 +69,18 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     cases = tuple(map(assign, folder.cases))
     if not any(case.patient for case in cases):
         raise invalid('has "patients" or a "patientPattern" that fit no case; use the names of cases, without folder')
-    return replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
+    folder = replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
+    return folder.with_source("patients", DESCRIPTION)
+
+
+def describe_patients(folder: Folder, data: Data) -> str:
+    """Return where the patients of a data set's cases come from."""
+    sources = [folder.sources["patients"]] if "patients" in folder.sources else []
+    if data.patient_pattern:
+        sources.append("data.patientPattern")
+    elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
+        sources.append("the BraTS or BIDS names")
+    return f"from {' and '.join(sources)}" if sources else "one for each name of a case"
 
 
 def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:

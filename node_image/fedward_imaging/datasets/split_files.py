@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALIDATION, Case, Folder, Notice
-from fedward_imaging.datasets.description import TEST_KEYS, VALIDATION_KEYS, Description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
 from fedward_imaging.io.formats import ending_of
@@ -23,6 +23,7 @@ SPLIT = "split.json"
 
 _FOLDS = "splits_final.json"
 _TABLE = "meta.csv"
+SPLIT_FILES = (SPLIT, _FOLDS, _TABLE)
 _TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
 _LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
 _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
@@ -47,24 +48,32 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
 
 def with_sides(folder: Folder, description: Description) -> Folder:
     """Set the sides that the files beside dataset.json give. The root's split.json is read when dividing."""
-    cases: Sequence[Case] = folder.cases
+
+    def follow(source: str, cases: Sequence[Case]) -> Folder:
+        if [case.side for case in cases] == [case.side for case in folder.cases]:
+            return folder
+        return replace(folder, cases=tuple(cases)).with_source("split", source)
+
     if folder.format not in LISTED_FORMATS:
-        cases = _follow_lists(listed_sides(folder, description), cases)
+        lists = listed_sides(folder, description)
+        folder = follow(DESCRIPTION, _follow_lists(lists, folder.cases) if lists else folder.cases)
+    elif any(case.side for case in folder.cases):
+        folder = folder.with_source("split", DESCRIPTION)
     for place in dict.fromkeys((description.folder, folder.root or description.folder)):
         if (place / _TABLE).exists():
-            cases = _follow_table(place / _TABLE, cases)
+            folder = follow(_TABLE, _follow_table(place / _TABLE, folder.cases))
     entries = description.document.get("training")
     lists_folds = isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
     has_folds = lists_folds or (description.folder / _FOLDS).exists()
     if description.fold is not None and not lists_folds:
-        cases = _follow_fold(description.folder / _FOLDS, description.fold, cases)
+        folder = follow(_FOLDS, _follow_fold(description.folder / _FOLDS, description.fold, folder.cases))
     if description.folder != folder.root:
-        cases = follow_split_json(description.folder, cases)
+        folder = follow(SPLIT, follow_split_json(description.folder, folder.cases))
     notices = folder.notices
     if has_folds and description.fold is None:
         message = "the data set has cross-validation folds, but chooses none, so they do not decide the split"
         notices += (Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, 'Set "validationFold" in dataset.json.'),)
-    return replace(folder, cases=tuple(cases), notices=notices)
+    return replace(folder, notices=notices)
 
 
 def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:

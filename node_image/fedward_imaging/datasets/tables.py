@@ -14,6 +14,8 @@ from fedward_imaging.datasets.json_files import read_text
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import decode_text, plain_cell
 
+READABLE_ENDINGS = (".csv", ".tsv", ".xlsx")
+
 _DELIMITERS = ",;\t|"
 _MOST_LINES_ABOVE_HEADER = 30
 
@@ -49,6 +51,11 @@ class Table:
     def invalid(self, detail: str) -> RefusedError:
         """Return the error for a table that cannot be followed."""
         return _invalid(self.path, detail)
+
+
+def is_table(path: Path) -> bool:
+    """Return whether a file's ending is that of a table, even of one that cannot be read."""
+    return path.suffix.lower() in (*READABLE_ENDINGS, ".xls", ".ods", ".numbers")
 
 
 def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:

@@ -1,5 +1,7 @@
 """The endings of the image files that can be read."""
 
+import re
+
 NIFTI = (".nii.gz", ".nii")
 SEGMENTS = (".seg.nrrd", ".seg.nhdr")
 NRRD = (*SEGMENTS, ".nrrd", ".nhdr")
@@ -12,6 +14,13 @@ PICTURES = (".png", *TIFF, ".bmp", ".gif", *JPEG)
 
 ENDINGS = (*NIBABEL, *NRRD, *ITK, *PICTURES)
 """In the order of preference among files that differ only in their ending."""
+
+_UNREAD = re.compile(r"\.(webp|avif|hei[cf]|jxl|j(p2|2k|px|fif|pe)|p[bgpn]m|tga|svs|ndpi|dcm|ima|np[yz]|h5|mat)$")
+
+
+def is_unread_image(name: str) -> bool:
+    """Return whether a file is an image in a format that must be converted or imported first."""
+    return _UNREAD.search(name.lower()) is not None
 
 
 def ending_of(name: str) -> str:

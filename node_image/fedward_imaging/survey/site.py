@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 from pydantic import ValidationError
 
+from fedward_imaging.datasets.account import Account, account_of
 from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.checks import with_common_dimensions
@@ -50,7 +51,7 @@ _OTHER_REMEDY = "Copy or export the case again, or move it out of the data set."
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """What a data set holds. `sides`, and the `cases` of notices and problems, must not leave the site.
+    """What a data set holds. `sides`, `account`, and the names in notices and problems must not leave the site.
 
     Attributes:
         inspection: counts of cases.
@@ -60,6 +61,7 @@ class Survey:
         sides: the cases that a job uses, each with "training" or "validation".
         patients: of the usable cases.
         small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
+        account: how its files and columns were understood.
     """
 
     inspection: Inspection
@@ -69,6 +71,7 @@ class Survey:
     sides: list[tuple[Case, str]] = field(default_factory=list)
     patients: int = 0
     small_groups: tuple[str, ...] = ()
+    account: Account | None = None
 
 
 def survey(
@@ -157,7 +160,8 @@ def survey(
     usable = {patient for each, patient in zip(checked, patients, strict=True) if each.is_usable}
     patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
     small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
-    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups)
+    account = account_of(folder, data)
+    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups, account)
 
 
 def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bool) -> Folder:
