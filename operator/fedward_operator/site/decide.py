@@ -176,7 +176,10 @@ def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJo
     evictions = sum(pod.exhausted_node and pod.created >= since for pod in pods)
     if evictions <= max(seen.spec.backoff_limit, 1):
         return None
-    text = f"the trainer's node ran out of memory or disk {evictions} times in a day; set resources.memory in the job"
+    text = (
+        f"the trainer's node ran out of memory or disk {evictions} times in a day; make room on the node, "
+        "or ask the researcher for a new job with resources.memory"
+    )
     return SiteJobDecision(SiteJobStage.FAILED, Problem("EvictedTooOften", text))
 
 
