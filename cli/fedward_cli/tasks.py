@@ -141,7 +141,12 @@ def _describe_classification(plan: Plan, thresholds: Thresholds) -> TaskRecords:
     prefixes = [f"{target.name}: " if len(targets) > 1 else "" for target in targets]
     record = Classification(
         targets=tuple(
-            ClassifiedTarget(name=target.name, classes=classes[number], threshold=by_target.get(number))
+            ClassifiedTarget(
+                name=target.name,
+                classes=classes[number],
+                threshold=by_target.get(number),
+                is_threshold_given=target.threshold is not None,
+            )
             for number, target in enumerate(targets)
         ),
         dimensions=3 if classifier.has_volumes(plan.training) else 2,

@@ -10,6 +10,7 @@ from typing import Any
 from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
+from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
@@ -31,6 +32,8 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     found = read_weights(path)
     found_votes = found.pop(LARGEST_COMPONENT_VOTES, None)
     found = without_wrapper(found, own)
+    if plan["model"].get("task") == "classification":
+        found = _without_bundling(found, own)
     left_out = _other_channels(own, found)
     if left_out:
         _check_trained(left_out, own, found, plan)
@@ -47,10 +50,7 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
         load_into(model, weights if votes is None else weights | {LARGEST_COMPONENT_VOTES: votes})
     except RefusedError as refused:
         if plan["model"].get("task") == "classification":
-            detail = (
-                f"model.initial is another classifier ({refused.detail}); {_COPY} model.network and training. "
-                "A linear head needs that job's own model.safetensors, not the one in its bundle"
-            )
+            detail = f"model.initial is another classifier ({refused.detail}); {_COPY} model.network and training"
             raise RefusedError(refused.reason, detail) from refused
         if plan["model"].get("network"):
             detail = f"model.initial is another network ({refused.detail}); {_COPY} model.network"
@@ -62,6 +62,15 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
 def describe_left_out(names: Sequence[str]) -> str:
     """Return the warning about tensors that were not taken from `model.initial`."""
     return f"model.initial has other numbers of channels in {', '.join(names)}, which start from new values"
+
+
+def _without_bundling(found: Arrays, own: Arrays) -> Arrays:
+    """Undo what a bundle does to a linear head: it adds the frozen backbone, and drops the solver's memory."""
+    is_linear_head = all(name.startswith(HEAD_TENSORS) for name in own)
+    if not is_linear_head:
+        return found
+    solver = {name: values for name, values in own.items() if name.startswith(SOLVER)}
+    return solver | {name: values for name, values in found.items() if name.startswith(HEAD_TENSORS)}
 
 
 def _other_channels(own: Arrays, found: Arrays) -> list[str]:

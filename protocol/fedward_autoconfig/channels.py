@@ -3,17 +3,33 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.channels import channel_name
-from fedward_protocol.datasets.statistics import ChannelStatistics
+from fedward_protocol.datasets.statistics import ChannelStatistics, Statistics
 from fedward_protocol.plan import Normalization
 
+GREY = ["image"]
+RGB = ["red", "green", "blue"]
+PICTURES = (GREY, RGB)
+"""The channels of pictures without a dataset.json. Each kind can be read as the other."""
 _NARROWEST_WINDOW = 50.0
 """Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
+
+
+def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
+    """Return whether a site's scans can be read as these channels."""
+    own = [channel_name(each.name) for each in site.channels]
+    wanted = [channel_name(name) for name in modalities]
+    return set(wanted) <= set(own) or (own in PICTURES and wanted in PICTURES)
+
+
+def are_shared(modalities: Sequence[str], sites: Iterable[Statistics]) -> bool:
+    """Return whether a job names channels, and every site has them."""
+    return bool(modalities) and all(has_channels(site, modalities) for site in sites)
 
 
 def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
@@ -25,7 +41,8 @@ def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
     if len(set(wanted)) < len(wanted):
         raise ConfigurationError("data.modalities names the same channel twice; remove one")
     for site, channels in found.items():
-        if missing := [name for name in wanted if name not in channels]:
+        if not has_channels(pool.sites[site], wanted):
+            missing = [name for name in wanted if name not in channels]
             raise ConfigurationError(
                 f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; name the channels alike in "
                 "each dataset.json, or set data.modalities to those that all sites have"
@@ -40,7 +57,9 @@ def choose_channels(draft: Draft, pool: Pool) -> int:
     methods = []
     reasons: dict[str, list[str]] = {}
     for name in wanted:
-        method, reason = _normalization(draft, pool, {site: channels[name] for site, channels in found.items()})
+        # A site whose pictures are read as the other kind has no statistics of this channel.
+        measured = {site: channels.get(name, pool.sites[site].channels[0]) for site, channels in found.items()}
+        method, reason = _normalization(draft, pool, measured)
         methods.append(method)
         reasons.setdefault(reason, []).append(name)
     summary = "; ".join(f"{show_names(names)}: {reason}" for reason, names in reasons.items())

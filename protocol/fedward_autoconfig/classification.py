@@ -7,11 +7,11 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_autoconfig.channels import choose_modalities
+from fedward_autoconfig.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.targets import choose_classes
-from fedward_protocol.classifier import COLOURS, Architecture, case_features
+from fedward_protocol.classifier import COLOURS, FIRST_STEP, Architecture, case_features
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.plan.model import DINOV2
@@ -20,9 +20,6 @@ from fedward_protocol.privacy.gaussian import gaussian_mu
 
 _SIDE = 224
 _MOST_SLICES = {"quick": 24, "full": 48}
-_GREY = "image"
-_RGB = ["red", "green", "blue"]
-"""The channels of pictures without a dataset.json. Each kind can be read as the other."""
 _SOFT_TISSUE = {"method": "window", "lower": -160.0, "upper": 240.0}
 _EIGHT_BITS = {"method": "window", "lower": 0.0, "upper": 255.0}
 _SECONDS_PER_PICTURE = 0.5
@@ -79,12 +76,10 @@ def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> Non
 def _choose_channels(draft: Draft, pool: Pool) -> int:
     """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
     kinds = [[channel_name(each.name) for each in site.channels] for site in pool.sites.values()]
-    if all(kind in ([_GREY], _RGB) for kind in kinds):
-        is_colour = all(kind == _RGB for kind in kinds)
+    if all(kind in PICTURES for kind in kinds):
+        is_colour = all(kind == RGB for kind in kinds)
         reason = "all sites have colour pictures" if is_colour else "grey pictures; colour would only show the site"
-        wanted = [
-            channel_name(name) for name in draft.choose("data.modalities", _RGB if is_colour else [_GREY], reason)
-        ]
+        wanted = [channel_name(name) for name in draft.choose("data.modalities", RGB if is_colour else GREY, reason)]
     else:
         wanted = choose_modalities(draft, pool)
     methods = [_normalization(name, pool) for name in wanted]
@@ -157,9 +152,12 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     penalties = draft.choose("training.penalties", penalties, reason)
     reason = f"{_ROUNDS_PER_PENALTY} for each penalty reach the fit on pooled data; each sends one gradient"
     rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
-    draft.choose("evaluation.every", max(1, rounds // len(penalties)), "once for each penalty, when its fit is done")
+    rounds_per_penalty = max(1, rounds // len(penalties))
+    every = draft.choose("evaluation.every", rounds_per_penalty, "once for each penalty, when its fit is done")
     draft.choose("evaluation.metric", "log_loss", "it chooses the penalty more reliably than the AUC of few patients")
-    draft.choose("rounds.patience", 2, "weaker penalties are not tried once two in a row were no better")
+    patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
+    patience = max(2, math.ceil(patient_rounds / every))
+    draft.choose("rounds.patience", patience, "weaker penalties are not tried once two in a row were no better")
 
 
 def _choose_private_head(draft: Draft, samples: list[int]) -> None:

@@ -44,7 +44,9 @@ class Draft:
         has_sites_of_0_3: bool = False,
         has_pretrained: bool = True,
         starts_from_resnet: bool = False,
+        kept: Iterable[str] = (),
     ) -> None:
+        self.kept = set(kept)
         self.starts_from_resnet = starts_from_resnet
         self.has_sites_of_0_2 = has_sites_of_0_2
         self.has_sites_of_0_3 = has_sites_of_0_3 or has_sites_of_0_2
@@ -83,10 +85,15 @@ class Draft:
         return value
 
     def choose(self, field: str, value: T, reason: str) -> T:
-        """Set a field unless it has a value, and return the value that applies."""
+        """Set a field unless it has a value, and return the value that applies.
+
+        A field that is kept stays empty. The proposed value is returned then, so that the rules can estimate sizes.
+        """
         given: T | None = self.get(field)
         if given is not None:
             return given
+        if any(f"{field}.".startswith(f"{kept}.") for kept in self.kept):
+            return value
         *parents, key = field.split(".")
         section = self.spec
         for parent in parents:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -43,6 +43,7 @@ def configure(
     has_sites_of_0_3: bool = False,
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
+    kept: Collection[str] = (),
 ) -> Configuration:
     """Complete a job of a built-in task.
 
@@ -56,6 +57,7 @@ def configure(
         has_sites_of_0_3: the same for version 0.3; `has_sites_of_0_2` implies it.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
+        kept: fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
 
     Raises:
         ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
@@ -71,6 +73,7 @@ def configure(
         has_sites_of_0_3=has_sites_of_0_3,
         has_pretrained=has_pretrained,
         starts_from_resnet=starts_from_resnet,
+        kept=kept,
     )
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)

@@ -103,6 +103,11 @@ def _share_labels(regions: Regions, site: Statistics) -> bool:
     return len(set(used)) < len(used)
 
 
+def declares_labels(site: Statistics, regions: Regions) -> bool:
+    """Return whether a site declares every label of some regions."""
+    return all(_find([name], site) for names in regions.values() for name in names)
+
+
 def _check_labels(regions: Regions, pool: Pool) -> None:
     wanted = {name: label_name(name) for names in regions.values() for name in names}
     for site, statistics in pool.sites.items():

@@ -11,7 +11,7 @@ from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
 
 _NEGATIVE = re.compile(
     r"(no|non|not|none|without|false|n|neg|negative|absent|normal|healthy|control|benign|low|wild ?type|wt)( .*)?"
-    r"|non\w+|.* (negative|absent|free)|.*-"
+    r"|nein|non\w+|un\w+ed|.* (negative|absent|free)|.*-"
 )
 _POSITIVE = re.compile(r"(yes|true|y|pos|positive|present|abnormal|malignant|cancer|tumou?r|high)( .*)?|.*\+")
 """Names, as `class_name` spells them, that show which of two classes is the finding."""
@@ -30,6 +30,12 @@ def choose_classes(draft: Draft, pool: Pool) -> None:
             reasons.append(f"{target['name']}: the classes of all sites{positive}")
     if reasons:
         draft.choices.append(Choice("data.targets", targets, "; ".join(reasons)))
+
+
+def names_show_positive(first: str, second: str) -> bool:
+    """Return whether the names of two classes show which is the finding: by their words, or as steps of one scale."""
+    scales = {re.sub(r"-?\d+(\.\d+)?", "", class_name(name)) for name in (first, second)}
+    return len(scales) == 1 or _positivity(first, second) != _positivity(second, first)
 
 
 def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
@@ -59,7 +65,10 @@ def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
 def _ordered(classes: Iterable[str]) -> list[str]:
     """Sort classes by name, and numbers by value. Of two, one that is named like a finding comes second."""
     ordered = sorted(classes, key=_natural_order)
-    return sorted(ordered, key=_positivity) if len(ordered) == 2 else ordered
+    if len(ordered) != 2:
+        return ordered
+    first, second = ordered
+    return [second, first] if _positivity(first, second) > _positivity(second, first) else ordered
 
 
 def _natural_order(name: str) -> tuple[float, str]:
@@ -68,6 +77,9 @@ def _natural_order(name: str) -> tuple[float, str]:
     return number, re.sub(r"\d+", lambda digits: digits[0].zfill(8), key)
 
 
-def _positivity(name: str) -> int:
+def _positivity(name: str, other: str) -> int:
+    """Rate how much one of two classes is named like the finding."""
     key = class_name(name)
-    return bool(_POSITIVE.fullmatch(key)) - 2 * bool(_NEGATIVE.fullmatch(key))
+    denied = re.fullmatch(r"no(.+)", key)  # notumor, but not nodule
+    is_denial = denied is not None and (denied[1] == class_name(other) or bool(_POSITIVE.fullmatch(denied[1])))
+    return bool(_POSITIVE.fullmatch(key)) - 2 * bool(is_denial or _NEGATIVE.fullmatch(key))

@@ -20,6 +20,12 @@ DEPTH = 12
 """Blocks of the published backbone."""
 COLOURS = 3
 """Channels that the backbone takes at a time."""
+FIRST_STEP = 3
+"""The round in which an exact head first moves. Those before average the features' statistics, and a first gradient."""
+SOLVER = "solver."
+"""The prefix of a linear head's tensors that only training needs."""
+HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
+"""The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
 _MOST_SCORED_CLASSES = 256
 _LONGEST_KEY = 56
@@ -116,6 +122,13 @@ def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[in
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
 
 
+def given_thresholds(data: Data) -> dict[str, float]:
+    """Return the thresholds that a job states, by the key of the positive class."""
+    targets = data.targets or ()
+    given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
+    return {key: threshold for key, threshold in given.items() if threshold is not None}
+
+
 def show_target(target: Target) -> str:
     """Return a target for people: "diagnosis: benign or malignant (positive)"."""
     *others, last = target.classes or ("",)
@@ -182,6 +195,8 @@ def _target_conflicts(data: Data) -> Iterator[tuple[str, str]]:
             yield "data.targets", f"list the classes of {target.name}, or let model.auto find them"
         elif len(set(map(class_name, target.classes))) < len(target.classes):
             yield "data.targets", f"two classes of {target.name} differ only in their spelling; remove one"
+        elif target.threshold is not None and len(target.classes) > 2:
+            yield "data.targets", f"{target.name} has more than two classes, so it takes no threshold; remove it"
     if sum(logit_counts(data)) > _MOST_SCORED_CLASSES:
         yield "data.targets", f"a job takes {_MOST_SCORED_CLASSES} classes at most; divide the targets among several"
 

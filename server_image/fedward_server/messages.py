@@ -229,7 +229,7 @@ def instruction_for(state: JobState, site: str) -> pb.HubMessage:
         case Phase.EVALUATING if latest is not None and state.awaits_validation(site):
             return pb.HubMessage(evaluate=pb.Evaluate(model=model_ref(latest), contributed_round=contributed))
         case Phase.COMPLETED if state.best is not None:
-            return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best), thresholds=state.best_thresholds))
+            return pb.HubMessage(finish=pb.Finish(model=model_ref(state.best), thresholds=state.thresholds))
     return pb.HubMessage(wait=pb.Wait(why=why))
 
 
@@ -268,7 +268,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         ended_early=state.ended_early,
         metrics=state.scores,
         evaluated_round=state.evaluated_round,
-        thresholds=state.best_thresholds,
+        thresholds=state.thresholds,
     )
     if state.latest is not None:
         status.latest.CopyFrom(model_ref(state.latest))

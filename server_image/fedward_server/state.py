@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
+from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.overall import is_gain, is_kept
@@ -124,6 +125,11 @@ class JobState:
     """Each site's last aggregated round up to the best model; None while no score has selected one."""
     evaluated_round: int | None = None
     """The round of the model that `scores` are of."""
+
+    @property
+    def thresholds(self) -> dict[str, float]:
+        """The thresholds that are delivered with the best model: those of the plan, and else the chosen ones."""
+        return {**self.best_thresholds, **given_thresholds(self.plan.data)}
 
     @property
     def dismissed_sites(self) -> frozenset[str]:

@@ -32,6 +32,7 @@ from fedward_cli.runs.outcome import Ending, State, write_ended_job
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
 from fedward_operator import conditions, naming
+from fedward_operator.hub import cautions
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.pods import TMP, mount, restricted_container, restricted_pod, view_pod
 from fedward_protocol.wire import federation_pb2 as pb
@@ -173,7 +174,10 @@ def _write(folder: Folder, job: Object, state: State) -> Path:
     failed = conditions.find(status.get("conditions") or (), "Failed") or {}
     created = conditions.read_time(job["metadata"]["creationTimestamp"])
     failure = Problem(reason=failed.get("reason", "Unknown"), detail=failed.get("message", ""))
-    ending = Ending(state, conditions.read_time(status.get("completionTime")), failure if state == "Failed" else None)
+    doubts = conditions.find(status.get("conditions") or (), cautions.CONDITION)
+    problems = (Problem(reason=cautions.REASON, detail=doubts.get("message", "")),) if doubts else ()
+    finished = conditions.read_time(status.get("completionTime"))
+    ending = Ending(state, finished, failure if state == "Failed" else None, problems)
     history, model = folder.run / HISTORY, folder.run / MODEL
     report = write_ended_job(
         folder,

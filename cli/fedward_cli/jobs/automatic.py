@@ -10,6 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.inheritance import inherited_fields
 from fedward_cli.errors import InputError, damaged
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
@@ -19,7 +20,7 @@ from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_operator.hub.planning import UnresolvableError, configured
+from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_protocol.pretrained import PRETRAINED, RESNET_18
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
@@ -64,15 +65,19 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     has_gpu = bool(machine.gpus())
     try:
         limited = _within_gpu_memory(job.job, len(found.statistics))
+        is_resnet = job.earlier is None and _is_resnet(job.weights)
         explicit, choices = configured(
-            limited, found.statistics, has_gpu=has_gpu, starts_from_resnet=_is_resnet(job.weights)
+            limited, found.statistics, has_gpu=has_gpu, starts_from_resnet=is_resnet, earlier=job.earlier
         )
         if out and _lacks_chosen_weights(job.job, explicit, say):
-            explicit, choices = configured(limited, found.statistics, has_gpu=has_gpu, has_pretrained=False)
+            explicit, choices = configured(
+                limited, found.statistics, has_gpu=has_gpu, has_pretrained=False, earlier=job.earlier
+            )
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
-    return _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+    completed = _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
+    return replace(completed, inherited=inherited_fields(choices))
 
 
 def _is_resnet(weights: Path | None) -> bool:
@@ -130,7 +135,7 @@ def _with_rounds(spec: dict[str, Any], count: int) -> dict[str, Any]:
 
 
 def _fields(job: FederatedJob) -> dict[str, Any]:
-    return job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
+    return given_fields(job.spec)
 
 
 def _planned_fields(job: FederatedJob) -> dict[str, Any]:
@@ -138,10 +143,8 @@ def _planned_fields(job: FederatedJob) -> dict[str, Any]:
 
 
 def _completed(job: JobFile, configuration: Configuration, found: SiteData | None) -> JobFile:
-    spec = _fields(job.job) | configuration.spec
-    explicit = job.job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
-    documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in job.documents)
-    return replace(job, job=explicit, documents=documents, configuration=configuration, site_data=found)
+    explicit = job.with_spec(_fields(job.job) | configuration.spec)
+    return replace(explicit, configuration=configuration, site_data=found)
 
 
 def _within_gpu_memory(job: FederatedJob, nsites: int) -> FederatedJob:

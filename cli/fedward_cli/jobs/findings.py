@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from fedward_autoconfig.channels import are_shared
 from fedward_cli.results import DataWarning
 from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.statistics import Statistics
@@ -32,7 +34,11 @@ class SiteData:
     statistics: dict[str, Statistics] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
 
-    def unsolved(self, training: Training) -> list[Finding]:
+    def unsolved(self, training: Training, channels: Sequence[str] = ()) -> list[Finding]:
         """Return the findings that a job's settings do not deal with."""
-        solved = solved_by(resamples=training.spacing is not None, resizes=bool(training.resize))
+        solved = solved_by(
+            resamples=training.spacing is not None,
+            resizes=bool(training.resize),
+            shares_channels=are_shared(channels, self.statistics.values()),
+        )
         return [each for each in self.findings if each.warning.code not in solved]

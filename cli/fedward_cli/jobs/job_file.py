@@ -6,6 +6,7 @@ import functools
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from itertools import pairwise
@@ -15,19 +16,30 @@ from typing import Any, TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from fedward_autoconfig.inheritance import EarlierModel, inherited_fields
 from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.new_job import new_job, site_documents
 from fedward_cli.results import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
-from fedward_operator.api.job import FederatedJob
+from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.defaults import with_defaults_of
 from fedward_operator.hub.earlier_classes import with_classes_of
-from fedward_operator.hub.planning import UnresolvableError, code_of, resolve, selected_sites, show_path
+from fedward_operator.hub.planning import (
+    UnresolvableError,
+    code_of,
+    configured,
+    given_fields,
+    resolve,
+    selected_sites,
+    show_path,
+)
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
 from fedward_protocol.plan import Plan, Script
+from fedward_protocol.tasks import CLASSIFICATION
 
 FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
@@ -48,6 +60,9 @@ class JobFile:
         documents: the file as plain data, after overrides.
         configuration: how `model.auto` was replaced, if it was.
         site_data: the survey that this took; None if the data were not read yet.
+        earlier: what is known about the weights of `model.initial`.
+        inherited: the fields that the job has taken from that model.
+        as_in_0_3: the job with only the classes of that model, as in the runs that version 0.3 began.
     """
 
     path: Path
@@ -58,6 +73,9 @@ class JobFile:
     documents: tuple[dict[str, Any], ...]
     configuration: Configuration | None = None
     site_data: SiteData | None = None
+    earlier: EarlierModel | None = None
+    inherited: tuple[str, ...] = ()
+    as_in_0_3: FederatedJob | None = None
 
     @property
     def needs_hub(self) -> bool:
@@ -97,7 +115,26 @@ class JobFile:
 
     def plan_to_resume(self, begun: Plan) -> Plan:
         """Resolve the plan as it would continue a stored one: with its uid, and with the defaults of its release."""
-        return with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
+        plan = with_defaults_of(begun, self.plan(begun.job.uid), self.job.spec)
+        if self.as_in_0_3 is not None and plan != begun:
+            with suppress(InputError):  # it is incomplete without what it inherits
+                older = replace(self, job=self.as_in_0_3, as_in_0_3=None).plan_to_resume(begun)
+                if (older.model, older.data, older.training) == (begun.model, begun.data, begun.training):
+                    return older
+        return plan
+
+    def with_spec(self, spec: Mapping[str, Any]) -> JobFile:
+        """Return this with another spec, which is given as camelCase JSON."""
+        job = self.job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
+        documents = tuple(each | {"spec": spec} if each["kind"] == "FederatedJob" else each for each in self.documents)
+        return replace(self, job=job, documents=documents)
+
+    def cautions(self, plan: Plan | None = None) -> list[str]:
+        """Return the warnings about the settings of a plan, by default the job's own; none if only a hub has it."""
+        if self.needs_hub or not (self.earlier or self.configuration):
+            return []
+        given = self.configuration.given if self.configuration else given_fields(self.job.spec)
+        return cautions(given, plan or self.plan(), self.earlier)
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.
@@ -211,25 +248,41 @@ def load_job(
     loaded = JobFile(path, job, tuple(sites.values()), policies, _code(path, job, config_maps), tuple(documents))
     if loaded.weights and not loaded.weights.is_file():
         raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
-    return _with_earlier_classes(loaded)
+    loaded = _inheriting(loaded)
+    has_new_targets = loaded.job.spec.data.targets and not job.spec.data.targets
+    return _renamed(loaded, CLASSIFICATION.name) if source is None and has_new_targets else loaded
 
 
-def _with_earlier_classes(loaded: JobFile) -> JobFile:
-    """Match a classifier's classes with those of `model.initial`, if its run, bundle or receipt lies beside it."""
-    if loaded.weights is None or not loaded.job.spec.data.targets:
+def _renamed(loaded: JobFile, name: str) -> JobFile:
+    """Name a job without a source after its task, which it may have inherited."""
+    job = loaded.job.model_copy(update={"metadata": loaded.job.metadata.model_copy(update={"name": name})})
+    documents = tuple(
+        each | {"metadata": {"name": name}} if each["kind"] == "FederatedJob" else each for each in loaded.documents
+    )
+    return replace(loaded, job=job, documents=documents, as_in_0_3=None)
+
+
+def _inheriting(loaded: JobFile) -> JobFile:
+    """Add what a job takes from `model.initial`, if its run, bundle or receipt lies beside the file.
+
+    An automatic job gets only the targets, by which its data are read. The rest depends on these data.
+    """
+    if loaded.weights is None or loaded.job.spec.built_in_task is None:
         return loaded
-    from fedward_cli.prediction.model import targets_of
+    from fedward_cli.prediction.model import earlier_model
 
+    earlier = earlier_model(loaded.weights)
+    if earlier is None:
+        return loaded
     try:
-        job = with_classes_of(loaded.job, targets_of(loaded.weights))
+        with_classes = with_classes_of(loaded.job, earlier.plan.data.targets or ())
+        if loaded.job.spec.model.auto:
+            return replace(loaded.with_spec(given_fields(with_classes.spec)), earlier=earlier)
+        job, choices = configured(loaded.job, {}, has_gpu=False, earlier=earlier)
     except UnresolvableError as error:
         raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings)) from error
-    data = job.spec.data.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
-    documents = tuple(
-        each | {"spec": each["spec"] | {"data": data}} if each["kind"] == "FederatedJob" else each
-        for each in loaded.documents
-    )
-    return replace(loaded, job=job, documents=documents)
+    inheriting = loaded.with_spec(given_fields(job.spec))
+    return replace(inheriting, earlier=earlier, inherited=inherited_fields(choices), as_in_0_3=with_classes)
 
 
 def _documents(

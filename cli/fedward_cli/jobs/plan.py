@@ -73,7 +73,9 @@ def plan_document(job: JobFile) -> str:
 def caveats(job: JobFile) -> Iterator[str]:
     """Yield the lines that follow a plan: warnings about the data, notes, and what was not checked."""
     if job.site_data:
-        yield from (f"warning: {finding}" for finding in job.site_data.unsolved(job.job.spec.training))
+        findings = job.site_data.unsolved(job.job.spec.training, job.job.spec.data.modalities)
+        yield from (f"warning: {finding}" for finding in findings)
+    yield from (f"warning: {each}" for each in job.cautions())
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
         yield f"warning: {warning}"
     if job.policies and not job.needs_hub and not _missing_packages(job):

@@ -44,7 +44,8 @@ def _conditions(job: JobFile) -> Iterator[str]:
     yield f'Each hospital must offer a data set "{spec.data.dataset}"; name another with --set data.dataset=NAME.'
     if job.configuration:
         yield "The file contains the choices for these folders and this machine; for GPUs, save it with --effort full."
-    findings = job.site_data.unsolved(spec.training) if job.site_data else []
+    findings = job.site_data.unsolved(spec.training, spec.data.modalities) if job.site_data else []
     yield from (f"warning: {finding}" for finding in findings)
+    yield from (f"warning: {each}" for each in job.cautions())
     if job.weights:
         yield "A hub cannot read model.initial.file; put the weights on a volume: model.initial.persistentVolumeClaim."

@@ -50,6 +50,7 @@ from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
+from fedward_operator.hub import cautions
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe
@@ -116,6 +117,8 @@ def run_local(
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
             if attempt.plan.model.is_built_in and not is_reviewed:
                 _review_data(folder, job, attempt.plan, view.say)
+            for warning in job.cautions(attempt.plan):
+                view.say(f"warning: {warning}")
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
             run = _Run(folder, job, attempt, view, on_metrics, stop or threading.Event())
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))
@@ -126,7 +129,7 @@ def run_local(
 def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
     """Show and record the warnings about the sites' data, and record the values of its labels."""
     found = job.site_data or survey_sites(job, say)
-    findings = found.unsolved(plan.training)
+    findings = found.unsolved(plan.training, plan.data.modalities)
     for finding in findings:
         say(f"warning: {finding}")
     for warning in learning_warnings(job, plan, found):
@@ -213,6 +216,8 @@ class _Run:
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
             chosen = f"{plan.model.network.name}, {commands.settings(plan)}"
             say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
+        if self.job.inherited:
+            say(f"taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
             say(f"warning: {warning}")
 
@@ -265,6 +270,7 @@ class _Run:
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
+        problems += tuple(Problem(reason=cautions.REASON, detail=each) for each in self.job.cautions(plan))
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)

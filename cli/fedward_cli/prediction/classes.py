@@ -99,7 +99,8 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
     for number, target in enumerate(model.plan.data.targets or ()):
         classes = target.classes or ()
         if number in thresholds:
-            rule = f"{classes[1]} from a probability of {thresholds[number]:.3g}, as chosen on the validation patients"
+            source = "as chosen on the validation patients" if target.threshold is None else "as its job states"
+            rule = f"{classes[1]} from a probability of {thresholds[number]:.3g}, {source}"
             yield f"{target.name}: {rule}; else {classes[0]}"
         else:
             yield f"{target.name}: the most probable of {', '.join(classes)}"

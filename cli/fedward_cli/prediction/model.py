@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
+from fedward_autoconfig.inheritance import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.models.folder import SITE_MODEL, read_folder
 from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
@@ -74,16 +75,36 @@ def open_model(path: Path) -> TrainedModel:
     return model
 
 
+def earlier_model(weights: Path) -> EarlierModel | None:
+    """Describe weights that lie in their run, bundle or hospital's copy; None for others, or a damaged folder."""
+    try:
+        return _described(weights)
+    except InputError:
+        return None
+
+
+def _described(weights: Path) -> EarlierModel | None:
+    folder = weights.parent
+    has_receipt = (folder / RECEIPT).exists()
+    if weights.name in (MODEL, SITE_MODEL) and has_receipt:
+        plan, whole, thresholds = read_folder(folder)
+        return EarlierModel(plan, thresholds, has_local_layers=weights.name == whole.name == SITE_MODEL)
+    if weights.match(_WEIGHTS) and (folder.parent / DESCRIPTION).is_file():
+        model = _open_bundle(folder.parent)
+        return EarlierModel(model.plan, model.thresholds)
+    if weights.name != MODEL:
+        return None
+    run = Folder(folder)
+    bundled = _open_bundle(run.bundle) if (run.bundle / DESCRIPTION).is_file() else None
+    if _has_plan(run):
+        return EarlierModel(run.read_plan(), bundled.thresholds if bundled else None)
+    return EarlierModel(bundled.plan, bundled.thresholds) if bundled else None
+
+
 def targets_of(weights: Path) -> tuple[Target, ...]:
     """Return the targets of the classifier whose delivered weights these are; none if no file beside them has them."""
-    run = Folder(weights.parent)
-    try:
-        if weights.name == MODEL and _has_plan(run):
-            return run.read_plan().data.targets or ()
-        is_in_bundle = weights.match(_WEIGHTS) and (weights.parent.parent / DESCRIPTION).is_file()
-        return _find(weights.parent.parent if is_in_bundle else weights).plan.data.targets or ()
-    except InputError:
-        return ()
+    earlier = earlier_model(weights)
+    return earlier.plan.data.targets or () if earlier else ()
 
 
 def _find(path: Path) -> TrainedModel:

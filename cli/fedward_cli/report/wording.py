@@ -41,7 +41,9 @@ def decisions(result: Result) -> list[str]:
             continue
         negative, positive = target.classes
         rule = "0.5, because the validation gave no threshold"
-        if target.threshold is not None:
+        if target.threshold is not None and target.is_threshold_given:
+            rule = f"{target.threshold:.3g}, the threshold that was fixed before this job"
+        elif target.threshold is not None:
             rule = f"{target.threshold:.3g}, the threshold with the best sum of both on the validation cases"
         sentences.append(
             f"{target.name}: {positive} is positive, {negative} negative. Sensitivity and specificity are those of a "

@@ -99,6 +99,8 @@ class ClassifiedTarget(Record):
     name: str
     classes: tuple[str, ...]
     threshold: Amount | None = None
+    is_threshold_given: bool = False
+    """Whether the plan states the threshold, so that this job's validation cases did not choose it."""
 
 
 class Classification(Record):

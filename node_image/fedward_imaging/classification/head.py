@@ -8,6 +8,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_imaging.classification.logistic import Floats
+from fedward_protocol.classifier import SOLVER as SOLVER
 
 Tensors: TypeAlias = dict[str, NDArray[np.float32]]
 
@@ -18,8 +19,6 @@ SQUARES = "squares.running_mean"
 """The mean of the features' squares; unlike a variance, it can be averaged over sites."""
 GRADIENT = "solver.gradient"
 """A site submits its own gradient here, and receives the mean over all sites' cases."""
-SOLVER = "solver."
-"""Prefix of the tensors that only training needs."""
 
 _LEAST_VARIANCE = 1e-3
 """The floor for features whose mean square is 1, so that a constant one is not divided by its rounding errors."""

@@ -10,7 +10,7 @@ from torch.nn import functional
 from fedward_imaging.datasets.scans import Images, Scan
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
 from fedward_protocol.plan import Normalization, Plan
-from fedward_protocol.plan.scaling import default_normalization
+from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.reasons import Reason, RefusedError
 
 _BRIGHTNESS = 0.449
@@ -53,7 +53,7 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
 
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:
     """Return how each channel is scaled."""
-    return plan.training.normalization or default_normalization(plan.data.modalities)
+    return normalization_of(plan)
 
 
 def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-from fedward_imaging.datasets.layouts import wanted_channels
 from fedward_imaging.segmentation.specification import slice_axis, volume_patch
 from fedward_protocol.plan import Normalization, Plan
-from fedward_protocol.plan.scaling import implied_normalization
+from fedward_protocol.plan.scaling import normalization_of
 
 OVERLAP = 0.5
 """The overlap of neighbouring windows in prediction; they are blended with Gaussian weights."""
@@ -44,7 +43,7 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
 
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:
     """Return how each channel is scaled."""
-    return plan.training.normalization or implied_normalization(wanted_channels(plan.data))
+    return normalization_of(plan)
 
 
 def _scale_channels(channels: tuple[Normalization, ...]) -> list[Step]:

@@ -16,12 +16,13 @@ from pydantic import ConfigDict, Field, ValidationError
 from fedward_operator import conditions, naming
 from fedward_operator.api.common import Resource
 from fedward_operator.api.job import MUTABLE, FederatedJobStatus
+from fedward_operator.hub import cautions
 
 Object = Mapping[str, Any]
 
 _ALWAYS = ("planDigest", "attempt", "startTime", "rounds")
 _AT_THE_END = ("completionTime", "round", "model")
-_LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked")
+_LASTING = ("Completed", "Failed", "Suspended", "DatasetsValid", "Tracked", cautions.CONDITION)
 
 
 class Record(Resource):

@@ -1,20 +1,18 @@
-"""Match a classifier's classes with those of the model that it starts from, whose outputs have only positions."""
+"""Give a job the targets of the classifier that it starts from, before its sites' data are read."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from fedward_operator.api.job import FederatedJob
-from fedward_operator.hub.planning import FieldError, UnresolvableError
-from fedward_protocol.classifier import show_target
-from fedward_protocol.datasets.classes import class_name
+from fedward_autoconfig.draft import ConfigurationError, Draft
+from fedward_autoconfig.inheritance import inherit_targets
+from fedward_operator.api.job import FederatedJob, FederatedJobSpec
+from fedward_operator.hub.planning import FieldError, UnresolvableError, given_fields
 from fedward_protocol.plan import Target
 
 
 def with_classes_of(job: FederatedJob, earlier: Sequence[Target]) -> FederatedJob:
-    """Give the targets that list no classes those of `model.initial`.
-
-    A job that trains may have other targets or classes, since it can start from the model of another task.
+    """Apply `inherit_targets` alone.
 
     Args:
         job: before `model.auto` is replaced.
@@ -23,32 +21,9 @@ def with_classes_of(job: FederatedJob, earlier: Sequence[Target]) -> FederatedJo
     Raises:
         UnresolvableError: classes are in another order, or a job that only evaluates has other targets or classes.
     """
-    data = job.spec.data
-    if not (data.targets and earlier):
-        return job
-    known = {class_name(target.name): target.classes for target in earlier}
-    targets = []
-    is_reordered = False
-    for target in data.targets:
-        classes = known.get(class_name(target.name))
-        if classes and target.classes:
-            own, theirs = _spelt(target.classes), _spelt(classes)
-            is_reordered = is_reordered or (own != theirs and sorted(own) == sorted(theirs))
-        targets.append(target.model_copy(update={"classes": classes}) if classes and not target.classes else target)
-    only_evaluates = job.spec.rounds.count == 0
-    if is_reordered or (only_evaluates and _outputs(targets) != _outputs(earlier)):
-        message = (
-            f"model.initial predicts {'; '.join(map(show_target, earlier))}, so this job would misread its outputs; "
-            "name its targets in this order, and leave out their classes"
-        )
-        raise UnresolvableError(FieldError(("spec", "data", "targets"), message))
-    spec = job.spec.model_copy(update={"data": data.model_copy(update={"targets": tuple(targets)})})
-    return job.model_copy(update={"spec": spec})
-
-
-def _outputs(targets: Iterable[Target]) -> list[list[str]]:
-    return [_spelt((target.name, *(target.classes or ()))) for target in targets]
-
-
-def _spelt(names: Iterable[str]) -> list[str]:
-    return [class_name(name) for name in names]
+    draft = Draft(given_fields(job.spec), "quick")
+    try:
+        inherit_targets(draft, earlier)
+    except ConfigurationError as error:
+        raise UnresolvableError(FieldError(("spec", "data", "targets"), str(error))) from error
+    return job.model_copy(update={"spec": FederatedJobSpec.model_validate(draft.spec)}) if draft.choices else job

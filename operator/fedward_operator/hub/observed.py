@@ -12,6 +12,7 @@ from fedward_operator.api.job import (
     FederatedJobSpec,
 )
 from fedward_operator.conditions import find
+from fedward_operator.hub import cautions
 from fedward_operator.hub.cache import HubSiteJobView
 from fedward_operator.pods import JobView, PodView, Problem
 from fedward_protocol.wire import federation_pb2 as pb
@@ -53,11 +54,13 @@ class PlanNotes:
     Attributes:
         choices: of `model.auto`.
         warnings: about the sites' data when the plan was made; None if no site shared any statistics.
+        cautions: about the plan's settings.
     """
 
     rounds: int
     choices: Sequence[Mapping[str, str]]
     warnings: str | None
+    cautions: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,7 +98,9 @@ class Observed:
     def notes(self) -> PlanNotes:
         checked = find(self.status.get("conditions") or (), "DatasetsValid")
         warnings = checked.get("message", "") if checked else None
-        return self.new_notes or PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings)
+        doubts = (find(self.status.get("conditions") or (), cautions.CONDITION) or {}).get("message", "")
+        known = PlanNotes(self.status.get("rounds", 0), self.status.get("choices", ()), warnings, doubts)
+        return self.new_notes or known
 
     @property
     def rounds(self) -> int:

@@ -11,6 +11,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
+from fedward_autoconfig.inheritance import EarlierModel
 from fedward_operator import conditions, naming
 from fedward_operator.api.common import API_VERSION, Metadata
 from fedward_operator.api.job import (
@@ -21,18 +22,25 @@ from fedward_operator.api.job import (
     SiteSelection,
 )
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
+from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.children import Owner, child_manifest
-from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.observed import PlanNotes
-from fedward_operator.hub.planning import FieldError, UnresolvableError, code_of, configured, resolve, selected_sites
+from fedward_operator.hub.planning import (
+    FieldError,
+    UnresolvableError,
+    code_of,
+    configured,
+    given_fields,
+    resolve,
+    selected_sites,
+)
 from fedward_operator.hub.statistics import shared_data
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
 from fedward_operator.kube.informer import Key
 from fedward_operator.pods import Problem
-from fedward_protocol.plan import Plan, Target
+from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import training_sites
-from fedward_protocol.plan.model import RESNET_UNET
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,8 +152,8 @@ class Planner:
         metadata = Metadata(name=owner.name, namespace=owner.namespace, uid=owner.uid)
         job = FederatedJob(api_version=API_VERSION, kind="FederatedJob", metadata=metadata, spec=spec)
         labels = {site.name: site.labels for site in self._caches.sites.values()}
+        earlier = await self._earlier_model(owner, spec, weights)
         try:
-            job = with_classes_of(job, await self._earlier_targets(owner, spec))
             sites = selected_sites(job, labels)
             heartbeats = self._heartbeats(training_sites(sites, spec.evaluation))
             shared = shared_data(spec.data.dataset, heartbeats)
@@ -155,13 +163,7 @@ class Planner:
             requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
             has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
             versions = [each.offer.version if each else "" for each in self._heartbeats(sites).values()]
-            job, choices = configured(
-                job,
-                shared.statistics,
-                has_gpu=has_gpu,
-                versions=versions,
-                starts_from_resnet=self._starts_from_resnet(owner, spec),
-            )
+            job, choices = configured(job, shared.statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
         except UnresolvableError as error:
             return Problem("SpecInvalid", str(error)[:2048])
@@ -171,8 +173,12 @@ class Planner:
             files["choices.json"] = json.dumps([_shown(each) for each in choices[:MOST_CHOICES]], indent=1)
         targets = list(plan.data.wanted_classes or ())
         resamples, resizes = plan.training.spacing is not None, bool(plan.training.resize)
-        if (warnings := shared.summary(resamples=resamples, resizes=resizes, targets=targets)) is not None:
+        channels = plan.data.modalities if plan.model.is_built_in else ()
+        warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
+        if warnings is not None:
             files["warnings.txt"] = warnings
+        if doubts := cautions(given_fields(spec), plan, earlier):
+            files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
 
     def _heartbeats(self, sites: tuple[str, ...]) -> dict[str, Heartbeat | None]:
@@ -194,25 +200,28 @@ class Planner:
         digest = source.sha256 or (status.get("model") or {}).get("sha256")
         return digest or Problem("InitialModelMissing", f'the job "{source.job}" ended without a model')
 
-    async def _earlier_targets(self, owner: Owner, spec: FederatedJobSpec) -> tuple[Target, ...]:
-        """Return the targets of the job that a classifier starts from; none if its plan is gone or unreadable."""
-        earlier = spec.model.initial.job if spec.model.initial else None
-        if earlier is None or not spec.data.targets:
-            return ()
-        found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(earlier))
-        if found is None:
-            return ()
-        try:
-            return Plan.parse((found.get("data") or {}).get("plan.json", "").encode()).data.targets or ()
-        except ValidationError:
-            return ()
+    async def _earlier_model(self, owner: Owner, spec: FederatedJobSpec, digest: str | None) -> EarlierModel | None:
+        """Find the job that delivered the initial weights: the one that is named, or one with their SHA-256.
 
-    def _starts_from_resnet(self, owner: Owner, spec: FederatedJobSpec) -> bool:
-        """Return whether the job continues from one for which `model.auto` chose a ResNetUNet."""
-        earlier = spec.model.initial and spec.model.initial.job
-        view = self._caches.jobs.get((owner.namespace, earlier)) if earlier else None
-        choices = (view.read()["status"].get("choices") if view else None) or ()
-        return any(each["field"] == "model.network.name" and RESNET_UNET in each["value"] for each in choices)
+        Returns:
+            None if there is no such job in the namespace, or its plan is gone or unreadable.
+        """
+        if spec.model.initial is None:
+            return None
+        views = (
+            view for view in self._caches.jobs.values() if view.key[0] == owner.namespace and view.key != owner.key
+        )
+        models = {view.key[1]: view.read()["status"].get("model") or {} for view in views}
+        deliverers = sorted(name for name, model in models.items() if model.get("sha256") == digest)
+        name = spec.model.initial.job or next(iter(deliverers), None)
+        found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(name)) if name else None
+        if found is None:
+            return None
+        try:
+            plan = Plan.parse((found.get("data") or {}).get("plan.json", "").encode())
+        except ValidationError:
+            return None
+        return EarlierModel(plan, models[name].get("thresholds") if name in deliverers else None)
 
     async def _code(self, owner: Owner, spec: FederatedJobSpec) -> dict[str, str] | None:
         name = spec.model.config_map
@@ -231,7 +240,8 @@ def _digest(plan: str) -> str:
 
 def _reference(files: Mapping[str, str]) -> PlanReference:
     plan = Plan.parse(files["plan.json"].encode())
-    notes = PlanNotes(plan.rounds.count, json.loads(files.get("choices.json", "[]")), files.get("warnings.txt"))
+    choices = json.loads(files.get("choices.json", "[]"))
+    notes = PlanNotes(plan.rounds.count, choices, files.get("warnings.txt"), files.get("cautions.txt", ""))
     return PlanReference(plan.sites, plan.digest().hex(), files["plan.json"], notes=notes)
 
 

@@ -7,10 +7,12 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
+from typing import Any
 
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
+from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
@@ -96,8 +98,9 @@ def configured(
     versions: Iterable[str] = (),
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
+    earlier: EarlierModel | None = None,
 ) -> tuple[FederatedJob, tuple[Choice, ...]]:
-    """Replace `model.auto` by explicit fields, and return the reason for each; any other job stays as it is.
+    """Add what a job inherits from `model.initial`, replace `model.auto`, and return the reason for each new field.
 
     Args:
         job: the job as the user wrote it: every field that is set wins, also one that equals its default.
@@ -105,30 +108,33 @@ def configured(
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: of all sites of the job, also external ones; empty text for one that has not reported any.
         has_pretrained: whether pretrained weights are available for the first model.
-        starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
+        starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
+        earlier: the model of `model.initial`, if it is known.
 
     Raises:
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
     """
-    auto = job.spec.model.auto
-    if auto is None:
-        return job, ()
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
-    given = job.spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
-    memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     # The job's own image may be built on any release.
     releases = [_release(each) for each in (versions if job.spec.image is None else [""])]
+    has_sites_of_0_3 = any(each < (0, 4) for each in releases)
+    job, inherited = _inheriting(job, earlier, statistics, has_sites_of_0_3=has_sites_of_0_3)
+    auto = job.spec.model.auto
+    if auto is None:
+        return job, inherited.choices
+    memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     try:
         made = configure(
             statistics,
-            given,
+            inherited.spec,
             effort=auto.effort or ("full" if has_gpu else "quick"),
             task=(job.spec.built_in_task or SEGMENTATION).name,
             memory_gib=memory_gib,
             has_sites_of_0_2=any(each < (0, 3) for each in releases),
-            has_sites_of_0_3=any(each < (0, 4) for each in releases),
+            has_sites_of_0_3=has_sites_of_0_3,
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
+            kept=inherited.kept,
         )
         spec = FederatedJobSpec.model_validate(made.spec)
     except ConfigurationError as error:
@@ -137,7 +143,26 @@ def configured(
         remedy = "model.auto found no valid value, so set it in the job"
         findings = (FieldError(("spec", *each["loc"]), f"{each['msg']}; {remedy}") for each in error.errors())
         raise UnresolvableError(*findings) from error
-    return job.model_copy(update={"spec": spec}), tuple(made.choices)
+    return job.model_copy(update={"spec": spec}), (*inherited.choices, *made.choices)
+
+
+def given_fields(spec: FederatedJobSpec) -> dict[str, Any]:
+    """Return the fields that are set, as camelCase JSON."""
+    return spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
+
+
+def _inheriting(
+    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], *, has_sites_of_0_3: bool
+) -> tuple[FederatedJob, Inheritance]:
+    # Only automatic jobs wait for statistics, and the plan of any other must not depend on whether they have come.
+    sites = statistics.values() if job.spec.model.auto else ()
+    try:
+        inherited = inherit(given_fields(job.spec), earlier, sites, has_sites_of_0_3=has_sites_of_0_3)
+    except ConfigurationError as error:
+        raise UnresolvableError(FieldError(("spec", "data", "targets"), str(error))) from error
+    if inherited.choices:
+        job = job.model_copy(update={"spec": FederatedJobSpec.model_validate(inherited.spec)})
+    return job, inherited
 
 
 def _release(version: str) -> tuple[int, int]:

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pydantic import TypeAdapter, ValidationError
 
+from fedward_autoconfig.channels import are_shared
 from fedward_operator.api.site import PublishedDataset
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
@@ -36,11 +37,14 @@ class SharedData:
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
         return Problem("StatisticsMissing", f"model.auto waits for the statistics of every site. {texts}")
 
-    def summary(self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = ()) -> str | None:
+    def summary(
+        self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()
+    ) -> str | None:
         """Return the differences between sites and their warnings, as codes and counts; None if nothing is shared."""
         if not self.statistics:
             return None
-        solved = solved_by(resamples=resamples, resizes=resizes)
+        shares_channels = are_shared(channels, self.statistics.values())
+        solved = solved_by(resamples=resamples, resizes=resizes, shares_channels=shares_channels)
         differences = [each for each in compare_sites(self.statistics, targets) if each.code not in solved]
         texts = [f"{each.code} ({', '.join(each.sites)})" for each in differences]
         for site, warnings in self.warnings.items():

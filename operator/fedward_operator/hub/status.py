@@ -21,6 +21,7 @@ from fedward_operator.api.job import (
 )
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.conditions import Finding, find
+from fedward_operator.hub import cautions
 from fedward_operator.hub.children import Manifest
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
 from fedward_operator.hub.planning import evaluation_of
@@ -155,7 +156,9 @@ def _model(progress: pb.JobStatus | None) -> Status | None:
     if progress is None:
         return None
     model = progress.best if progress.HasField("best") else progress.latest
-    return {"round": model.round, "sha256": model.digest.hex()} if model.digest else None
+    if not model.digest:
+        return None
+    return {"round": model.round, "sha256": model.digest.hex(), "thresholds": dict(progress.thresholds) or None}
 
 
 def invalid_status(job: Manifest, error: ValidationError, now: datetime) -> Status:
@@ -260,6 +263,8 @@ def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Seq
             yield Finding(kind, False, otherwise)
     if (warnings := seen.notes.warnings) is not None:
         yield Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", warnings)
+    if seen.notes.cautions:
+        yield Finding(cautions.CONDITION, False, cautions.REASON, seen.notes.cautions)
     tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in ENDED)
     if tracked is not None:
         yield tracked

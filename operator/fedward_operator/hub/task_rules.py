@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Mapping
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.evaluation_rules import Conflict
 from fedward_protocol import classifier
+from fedward_protocol.classifier import FIRST_STEP
 from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Model, metric_name, needed_metrics
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
@@ -14,9 +15,6 @@ from fedward_protocol.scores.region_metrics import MEASURES, metric_names
 from fedward_protocol.tasks import TaskName
 
 _Found = Iterator[tuple[str, str]]
-
-_FIRST_STEP = 3
-"""The rounds before it average the features' statistics, and then the first gradient."""
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
@@ -66,8 +64,11 @@ def _of_classification(spec: FederatedJobSpec) -> _Found:
     yield from classifier.conflicts(model, spec.data, spec.training)
     if spec.training.penalties and isinstance(spec.aggregation, FedAvgM | FedAdam | FedYogi):
         yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
-    if spec.training.penalties and 0 < (spec.rounds.count or 0) < _FIRST_STEP:
-        yield "rounds.count", f"a linear head takes its first step in round {_FIRST_STEP}; give 20 for each penalty"
+    if spec.training.penalties and 0 < (spec.rounds.count or 0) < FIRST_STEP:
+        yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
+    patient_rounds = (spec.rounds.patience or FIRST_STEP) * spec.evaluation.every
+    if spec.training.penalties and spec.rounds.count and patient_rounds < FIRST_STEP:
+        yield "rounds.patience", f"it would run out before a linear head's first step in round {FIRST_STEP}; raise it"
     if spec.evaluation.metric not in ("", *classifier.METRICS):
         yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
 

@@ -99,12 +99,14 @@ def _by_site(values: Mapping[str, str]) -> str:
     return listed((f"{value} at {listed(sites)}" for value, sites in groups.items()), separator="; ")
 
 
-def solved_by(*, resamples: bool, resizes: bool) -> tuple[NoticeCode, ...]:
-    """Return the warnings that `training.spacing` or `training.resize` deals with."""
-    spacings = (NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS)
+def solved_by(*, resamples: bool, resizes: bool, shares_channels: bool = False) -> tuple[NoticeCode, ...]:
+    """Return the warnings that a job deals with: by its spacing, by resizing, or by channels that all sites have."""
+    solved = [NoticeCode.SPACING_MIXED, NoticeCode.SPACING_DIFFERS] if resamples or resizes else []
     if resizes:
-        return (*spacings, NoticeCode.UNITS_DIFFER)
-    return spacings if resamples else ()
+        solved.append(NoticeCode.UNITS_DIFFER)
+    if shares_channels:
+        solved.append(NoticeCode.CHANNELS_DIFFER)
+    return tuple(solved)
 
 
 def _grids(sites: _Sites) -> Iterator[Difference]:

@@ -35,6 +35,18 @@ class Target(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    threshold: (
+        Annotated[
+            float,
+            Field(
+                ge=0,
+                le=1,
+                description="Of two classes, the probability from which the second is predicted. If left out, the "
+                "validation patients decide; a job that only evaluates has that of model.initial",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
 
 class Data(Frozen):

@@ -5,11 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedward_protocol.datasets.channels import channel_name, is_ct
+from fedward_protocol.plan.document import Plan
 from fedward_protocol.plan.training import Normalization
 
 _CT = Normalization(method="window", lower=-1000, upper=1000, mean=-1000, std=500)
 """A fixed window with air at 0, so that every hospital gets the same values without statistics."""
 _OTHER = Normalization(method="nonzero")
+
+
+def normalization_of(plan: Plan) -> tuple[Normalization, ...]:
+    """Return how a plan of a built-in task scales each channel. No classifier is older than today's default."""
+    unstated = default_normalization if plan.data.targets else implied_normalization
+    return plan.training.normalization or unstated(plan.data.modalities)
 
 
 def default_normalization(modalities: Sequence[str]) -> tuple[Normalization, ...]:

@@ -2,14 +2,17 @@
 
 import numpy as np
 import pytest
+import yaml
 from tests.unit.protocol.configuration.test_classification import hospital, plan_for
 
 from fedward.initial import load_initial
 from fedward_cli.errors import InputError
+from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.request import Request
 from fedward_cli.runs.bundles import WEIGHTS, write_files
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
+from fedward_protocol.plan import Target, Training
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import write_tensors
 
@@ -54,9 +57,43 @@ def test_weights_without_a_description_are_not_checked(tmp_path):
     assert classes_after(tmp_path / "model.safetensors", "diagnosis", 0) is None
 
 
-def test_a_bundles_head_is_refused_with_the_file_to_use_instead(tmp_path):
-    bundled = head.first_head(4, 1) | {head.SQUARES: np.ones(4, np.float32)}
-    write_tensors(tmp_path / "bundled.safetensors", bundled)
+def test_a_linear_head_starts_from_its_bundle_which_has_the_backbone_and_no_solver(tmp_path):
+    trained = head.first_head(4, 1) | {head.SQUARES: np.ones(4, np.float32), head.WEIGHT: np.ones((1, 4), np.float32)}
+    write_tensors(tmp_path / "bundled.safetensors", trained | {"embeddings.cls_token": np.ones(3, np.float32)})
     plan = plan_for(hospital()).model_dump(mode="json", by_alias=True)
-    with pytest.raises(RefusedError, match="not the one in its bundle"):
-        load_initial(exact_fit.first_tensors(4, 1), tmp_path / "bundled.safetensors", plan)
+    first = exact_fit.first_tensors(4, 1)
+
+    load_initial(first, tmp_path / "bundled.safetensors", plan)
+
+    assert first[head.WEIGHT].tolist() == [[1, 1, 1, 1]]
+    with pytest.raises(RefusedError, match="another classifier"):  # a private head scales its features differently
+        load_initial(head.first_head(4, 1), tmp_path / "bundled.safetensors", plan)
+
+
+def explicit_job(weights, *overrides):
+    spec = {"model": {"network": {}}, "data": {"dataset": "data"}, "rounds": {"count": 0}}
+    return load_job(None, [f"model.initial.file={weights}", *overrides], {"north": weights.parent}, spec=spec)
+
+
+def test_a_saved_job_states_what_it_inherits_because_a_hub_cannot_read_the_description(weights):
+    (saved,) = yaml.safe_load_all(explicit_job(weights).manifest())
+
+    assert saved["metadata"]["name"] == "classification"
+    assert saved["spec"]["data"]["modalities"] == ["image"]
+    assert saved["spec"]["training"]["normalization"][0]["upper"] == 255
+
+
+def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(weights):
+    settings = [
+        "data.targets=[{name: diagnosis}]",
+        "model.network={name: DINOv2, pretrained: facebook/dinov2-small, args: {trained_blocks: 0}}",
+        "training={patch: [224, 224], penalties: [0.1]}",
+        "data.modalities=[image]",
+    ]
+    job = explicit_job(weights, *settings)
+    plan = job.plan()
+    data = plan.data.model_copy(update={"targets": (Target(name="diagnosis", classes=CLASSES),)})
+    begun = plan.model_copy(update={"data": data, "training": Training(patch=(224, 224), penalties=(0.1,))})
+
+    assert job.plan_to_resume(begun) == begun != plan
+    assert job.cautions(begun)[0].startswith("training.normalization of image is nonzero, but model.initial has")

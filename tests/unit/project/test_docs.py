@@ -46,7 +46,7 @@ OTHER_WORDS = frozenset(
         PreStartHookError Progressing QuorumMet ReadWriteOnce Ready Refused RegistryUnavailable ReplicaFailure
         RunContainerError Running RuntimeDefault Sat SignatureValidationFailed SiteJob SitePolicy Succeeded
         SuccessCriteriaMet Sun Thu Tracked True Tue Unknown User ValidatingAdmissionPolicy Warning Wed
-        ContainerStatusUnknown ContainersReady Equal Exists NoSchedule UnexpectedAdmissionError
+        ContainerStatusUnknown ContainersReady Equal Exists NoSchedule UnexpectedAdmissionError SettingsChecked
         """,
     )
 )

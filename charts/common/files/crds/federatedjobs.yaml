@@ -339,6 +339,12 @@ spec:
                             type: string
                             minLength: 1
                             maxLength: 64
+                        threshold:
+                          type: number
+                          description: Of two classes, the probability from which the second is predicted. If left out, the
+                            validation patients decide; a job that only evaluates has that of model.initial
+                          minimum: 0
+                          maximum: 1
               sites:
                 type: object
                 description: Participating sites
@@ -1231,6 +1237,12 @@ spec:
                     type: string
                     description: SHA-256 of its safetensors file
                     pattern: ^[0-9a-f]{64}$
+                  thresholds:
+                    type: object
+                    description: 'Of a classifier: the probability from which each class is predicted'
+                    maxProperties: 256
+                    additionalProperties:
+                      type: number
               choices:
                 type: array
                 description: What model.auto chose, and why

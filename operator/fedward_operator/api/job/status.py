@@ -37,6 +37,9 @@ class ModelInStatus(Resource):
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
+    thresholds: dict[str, float] | None = Field(
+        None, max_length=256, description="Of a classifier: the probability from which each class is predicted"
+    )
 
 
 class ChoiceInStatus(Resource):

@@ -16,6 +16,7 @@ from fedward_operator.hub.cache import HubCaches, HubSettings, Owner
 from fedward_operator.hub.reconciler import HubReconciler
 from fedward_operator.kube import kinds
 from fedward_protocol.datasets.inspection import pack_statistics
+from fedward_protocol.plan import Plan
 
 VERSIONS = itertools.count(1)
 SETTINGS = HubSettings("fed.example.org", "hub.example:443", "example.org/aggregator:1", "example.org/trainer:1")
@@ -120,9 +121,9 @@ async def test_trainers_that_missed_the_end_of_a_completed_job_are_suspended(hub
         assert [part["spec"]["site"] for kind, part in hub.api.writes if kind is kinds.SITE_JOB] == suspended
 
 
-def join(hub, site, published=None, gpus=0):
+def join(hub, site, published=None, gpus=0, version=""):
     """Add a site whose last heartbeat is long ago, so that jobs are planned and then wait."""
-    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus})}
+    annotations = {"fedward.io/offer": json.dumps({"gpus": gpus, "version": version})}
     if published is not None:
         annotations["fedward.io/statistics"] = json.dumps(published)
     metadata = {"namespace": f"fedward-site-{site}", "name": "fedward-site", "annotations": annotations}
@@ -240,3 +241,26 @@ async def test_a_classifier_has_the_class_order_of_the_job_that_it_starts_from(h
         assert "would misread its outputs" in find(hub.api.status["conditions"], "Admitted")["message"]
     else:
         assert json.loads(made[0])["data"]["targets"][0]["classes"] == ["malignant", "benign"]
+
+
+@pytest.mark.parametrize(
+    "initial", [{"job": "earlier"}, {"persistentVolumeClaim": {"claimName": "models", "path": "a"}, "sha256": "e" * 64}]
+)
+@pytest.mark.parametrize(("version", "threshold"), [("0.4.0", 0.25), ("0.3.0", None)])
+async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weights(hub, initial, version, threshold):
+    earlier = plan_for(hospital(), training={"patch": [56, 42]})
+    files = {"plan.json": earlier.canonical().decode()}
+    hub.api.writes.append((kinds.CONFIG_MAP, {"metadata": {"name": naming.plan("earlier")}, "data": files}))
+    model = {"sha256": "e" * 64, "thresholds": {"malignant": 0.25}}
+    status = {"conditions": [{"type": "Completed", "status": "True"}], "model": model}
+    hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
+    for site in SITES:
+        join(hub, site, sharing(hospital(channels=("red", "green", "blue"))), version=version)
+
+    _, made = await settle(hub, spec(model={"auto": {}, "initial": initial}, rounds={"count": 0}, training={}))
+
+    plan = Plan.parse(made.encode())
+    assert (plan.data.modalities, plan.training.patch) == (("image",), (56, 42))
+    assert plan.data.targets[0].threshold == threshold
+    warning = find(hub.api.status["conditions"], "SettingsChecked")
+    assert warning is None if threshold else "is chosen again" in warning["message"]

@@ -15,7 +15,9 @@ from fedward_cli.local.run import run_local
 from fedward_cli.study.review import review
 from fedward_cli.study.subject import Subject
 from fedward_operator.api.job import FederatedJob, Resources
+from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError, configured, resolve
+from fedward_operator.hub.statistics import SharedData
 from fedward_protocol.classifier import architecture_of, scored_classes
 from fedward_protocol.plan import Target
 
@@ -46,6 +48,13 @@ def plan_for(*sites, has_gpu=False, data=None, **given):
         ("non-melanoma", "melanoma"),
         ("HER2-", "HER2+"),
         ("other", "cancer"),
+        ("unmethylated", "methylated"),
+        ("Uninfected", "Parasitized"),
+        ("notumor", "glioma"),
+        ("nopneumonia", "pneumonia"),
+        ("normal", "nodule"),
+        ("stable", "unstable"),
+        ("nein", "ja"),
         ("0", "1"),
         ("-1", "1"),
         ("grade 2", "grade 10"),
@@ -54,6 +63,43 @@ def plan_for(*sites, has_gpu=False, data=None, **given):
 )
 def test_of_two_classes_the_finding_is_the_second(expected):
     assert plan_for(hospital(*reversed(expected))).data.targets[0].classes == expected
+
+
+@pytest.mark.parametrize(
+    ("classes", "listed", "is_guessed"),
+    [
+        (("melanoma", "nevus"), None, True),
+        (("AD", "CN"), None, True),
+        (("AD", "CN"), ["CN", "AD"], False),
+        (("benign", "malignant"), None, False),
+        (("grade 1", "grade 2"), None, False),
+        (("0", "1"), None, False),
+    ],
+)
+def test_a_positive_class_that_the_names_do_not_show_gets_a_warning(classes, listed, is_guessed):
+    data = {"targets": [{"name": "diagnosis", "classes": listed}]}
+    warnings = cautions({"model": {"auto": {}}, "data": data}, plan_for(hospital(*classes), data=data), None)
+    assert ["only because it sorts last" in each for each in warnings] == [True] * is_guessed
+
+
+@pytest.mark.parametrize(("every", "patience"), [(1, 40), (7, 6), (20, 2), (70, 2)])
+def test_patience_lasts_for_two_penalties_however_often_the_head_is_evaluated(every, patience):
+    rounds = plan_for(hospital(), evaluation={"every": every}).rounds
+    assert (rounds.count, rounds.patience) == (140, patience)
+
+
+def test_patience_that_ends_before_the_first_step_of_a_head_is_refused():
+    with pytest.raises(UnresolvableError, match="would run out before"):
+        plan_for(hospital(), evaluation={"every": 1}, rounds={"patience": 2})
+
+
+def test_grey_beside_colour_pictures_get_no_warning_once_the_job_reads_all_as_grey():
+    sites = named([hospital(), hospital(channels=("red", "green", "blue"))])
+    shared = SharedData(sites)
+    chosen = plan_for(*sites.values()).data.modalities
+
+    assert shared.summary(resamples=False, targets=["diagnosis"], channels=chosen) == ""
+    assert "ChannelsDiffer" in shared.summary(resamples=False, targets=["diagnosis"], channels=["ct"])
 
 
 def test_classes_are_those_of_all_sites_in_the_spelling_of_the_largest():

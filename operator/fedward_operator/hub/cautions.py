@@ -1,0 +1,47 @@
+"""Warnings about settings with which a job runs, but perhaps not as meant. The hub and the command line show them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from fedward_autoconfig.inheritance import EarlierModel, contradictions
+from fedward_autoconfig.targets import names_show_positive
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.plan import Plan
+
+CONDITION = "SettingsChecked"
+REASON = "SettingsDoubtful"
+
+
+def cautions(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None) -> list[str]:
+    """Return the warnings about a plan.
+
+    Args:
+        given: the job's spec as camelCase JSON, before `model.auto` was replaced.
+        plan: what runs.
+        earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
+    """
+    warnings = contradictions(plan, earlier) if earlier else []
+    if "auto" not in given.get("model", {}):
+        return warnings
+    if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
+        warnings.append(
+            "nothing records how model.initial prepares its scans, so model.auto derives that from these data; name "
+            "the weights in their run, bundle or job, or set their channels, normalisation, spacing and patch"
+        )
+    return [*warnings, *_guessed_positives(given, plan, earlier)]
+
+
+def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    listed = [target["name"] for target in given["data"].get("targets", ()) if target.get("classes")]
+    inherited = (earlier.plan.data.wanted_classes if earlier else None) or ()
+    settled = {class_name(name) for name in (*listed, *inherited)}
+    for target in plan.data.targets or ():
+        classes = target.classes or ()
+        if len(classes) == 2 and class_name(target.name) not in settled and not names_show_positive(*classes):
+            negative, positive = classes
+            yield (
+                f"{positive} is the positive class of {target.name} only because it sorts last, and the wrong one "
+                f"swaps sensitivity and specificity; give the order, as in --target {target.name}={negative},{positive}"
+            )

@@ -1,0 +1,56 @@
+"""Scoring a model again on the same patients gives the same numbers, also where their data suggest other settings."""
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.process.test_classification import fedward
+from tests.unit.cli.scans import write_site
+from tests.unit.imaging.classification.factories import published_backbone, write_pictures
+
+from fedward_cli.results import read_result
+
+pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+
+def score_again(weights, site, out):
+    printed = fedward("run", site, "--rounds=0", f"--set=model.initial.file={weights}", "--out", out)
+    assert "taken from model.initial" in printed
+    assert "but model.initial has" not in printed
+    return read_result(out)
+
+
+def scores_at(site, result):
+    scores = {(each.metric, each.label): each.value for each in result.scores if each.site == site}
+    assert scores
+    return scores
+
+
+def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_sites(tmp_path):
+    north = write_site(tmp_path / "north", [f"patient{number}" for number in range(8)])
+    south = write_site(tmp_path / "south", spacing=(2, 2, 2))
+    fedward("run", north, south, "--rounds=1", "--set=training.localSteps=8", "--out", tmp_path / "first")
+
+    again = score_again(tmp_path / "first/model.safetensors", south, tmp_path / "again")
+
+    assert scores_at("south", again) == scores_at("south", read_result(tmp_path / "first"))
+
+
+def test_a_classifier_of_grey_pictures_is_scored_in_grey_and_at_its_threshold(tmp_path):
+    published_backbone()
+    write_pictures(tmp_path / "north", 0, 30)
+    write_pictures(tmp_path / "south", 100, 30)
+    for file in (tmp_path / "north/images").iterdir():
+        Image.open(file).convert("L").save(file)
+    for file in (tmp_path / "south/images").iterdir():
+        tinted = np.asarray(Image.open(file).convert("RGB")) * np.array([1, 0.6, 0.3])
+        Image.fromarray(tinted.astype(np.uint8)).save(file)
+    north, south = (f"--site={name}={tmp_path / name}" for name in ("north", "south"))
+    small = ("--rounds=6", "--set=training.patch=[56, 42]", "--set=model.network.args.depth=2")
+    printed = fedward("run", north, south, "--target=diagnosis", "--effort=quick", *small, "--out", tmp_path / "first")
+    first = read_result(tmp_path / "first")
+
+    again = score_again(tmp_path / "first/bundle/models/model.safetensors", south, tmp_path / "again")
+
+    assert scores_at("south", again) == scores_at("south", first)
+    assert again.classification.targets[0].threshold == first.classification.targets[0].threshold
+    assert "ChannelsDiffer" not in printed
