@@ -2,7 +2,7 @@ import numpy as np
 import pytest
 from tests.unit.protocol.configuration.factories import plan_for, site
 
-from fedward_imaging.segmentation.prediction.plausibility import unlike_training
+from fedward_imaging.training.plausibility import unlike_training
 
 SHAPE = (4000, 3000)
 IMAGE = np.broadcast_to(np.arange(3000, dtype=np.float32)[:, None], (1, *SHAPE, 1))

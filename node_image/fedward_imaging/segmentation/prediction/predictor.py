@@ -17,10 +17,10 @@ from fedward_imaging.datasets.unlabelled import read_images
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
-from fedward_imaging.segmentation.prediction.plausibility import unlike_training
 from fedward_imaging.segmentation.specification import check_settings, needs_volumes
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.plausibility import unlike_training
 from fedward_protocol.plan import LabelValue, Plan
 
 _MOST_VOXELS = 2**31
