@@ -8,6 +8,7 @@ from numpy.typing import NDArray
 from torch.nn import functional
 
 from fedward_imaging.datasets.scans import Images, Scan
+from fedward_imaging.training.plausibility import lacks_eight_bits
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
@@ -54,14 +55,6 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
 def normalizations(plan: Plan) -> tuple[Normalization, ...]:
     """Return how each channel is scaled."""
     return normalization_of(plan)
-
-
-def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:
-    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
-    if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
-        return False
-    lowest, highest = float(values.min()), float(values.max())
-    return lowest < highest and not (lowest >= 0 and 1 < highest <= 255)
 
 
 def in_colour(pictures: torch.Tensor) -> torch.Tensor:

@@ -2,29 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.backbone import is_published
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
 from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.network import Network
-from fedward_imaging.classification.pictures import lacks_eight_bits, normalizations, pictures_of_scan
+from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.layouts import wanted_channels
 from fedward_imaging.datasets.notices import FINDINGS
 from fedward_imaging.datasets.scans import read_images
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.plausibility import unlike_training
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol import classifier
-from fedward_protocol.datasets.channels import is_ct
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import Reason, RefusedError
@@ -85,7 +84,10 @@ class Predictor:
             RefusedError: it cannot be read, lacks a channel, or has other dimensions or intensities than the model.
         """
         scan = read_images(case, wanted_channels(self._plan.data))
-        warnings = [*_unlike_training(scan.image, self._plan), *(FINDINGS[code][0] for code in sorted(scan.findings))]
+        warnings = [
+            *unlike_training(scan.image, None, self._plan),
+            *(FINDINGS[code][0] for code in sorted(scan.findings)),
+        ]
         logits = self._logits(pictures_of_scan(scan, self._plan))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
@@ -104,13 +106,3 @@ def _fitting(tensors: head.Tensors, shapes: Mapping[str, tuple[int, ...]]) -> he
             detail = f"the weights do not fit the plan's network at {name}; use model and plan of the same job"
             raise RefusedError(Reason.NETWORK_INVALID, detail)
     return {name: tensors[name] for name in shapes}
-
-
-def _unlike_training(image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
-    for name, values, scaling in zip(wanted_channels(plan.data), image, normalizations(plan), strict=True):
-        if values.min() == values.max():
-            yield f"channel {name} has the same value everywhere; export it again"
-        elif lacks_eight_bits(values, scaling):
-            yield f"the model was trained on pictures of 8 bits, so channel {name} was scaled to that range"
-        elif is_ct(name) and scaling.method == "window" and values.min() >= 0:
-            yield f"channel {name} does not look like Hounsfield units; convert it with its intercept, without a window"

@@ -2,39 +2,90 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import combinations
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.layouts import is_ct, wanted_channels
-from fedward_imaging.segmentation.preprocessing import normalizations
 from fedward_imaging.survey.measurements import Scale, scale_of
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Normalization, Plan
+from fedward_protocol.plan.scaling import normalization_of
 
 _SPACING_RATIO = 4.0
 """Resampling evens out the usual differences between protocols, which stay below this factor."""
+_LEAST_SHARE = 0.1
+"""Of a scan's values, without its background, that a window must hold."""
+_LEAST_SPAN = 0.02
+"""Of a window that a scan's values must span."""
 
 
-def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64], plan: Plan) -> list[str]:
-    """Return a sentence for each sign that an image (channels, X, Y, Z) does not suit the model."""
-    return [*_intensities(image, plan), *_spacing(image.shape[1:], spacing, plan)]
+def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | None, plan: Plan) -> list[str]:
+    """Return a sentence for each sign that a scan does not suit a model of either task.
+
+    Args:
+        image: (channels, X, Y, Z), as it was read.
+        spacing: in millimetres, with as many axes as the model; None for a model that takes any.
+        plan: the job that trained the model.
+    """
+    names = wanted_channels(plan.data)
+    channels = zip(names, image, normalization_of(plan), strict=True)
+    warnings = [warning for name, values, scaling in channels if (warning := _intensities(name, values, scaling))]
+    warnings += _repeated_channels(names, image)
+    if spacing is not None:
+        warnings += _spacing(image.shape[1:], spacing, plan)
+    return warnings
 
 
-def _intensities(image: NDArray[np.float32], plan: Plan) -> Iterator[str]:
-    for index, name in enumerate(wanted_channels(plan.data)):
-        values = image[index]
-        scale = scale_of(values)
-        has_window = normalizations(plan)[index].method == "window"
-        if scale is Scale.CONSTANT:
-            yield f"channel {name} has the same value in every voxel; export it again"
-        elif is_ct(name) and has_window and not scale.fits_ct:
-            yield (
-                f"channel {name} does not look like Hounsfield units, with values from {values.min():.4g} to "
-                f"{values.max():.4g}; if it is a CT, convert it again with its intercept and without a window"
-            )
-        elif scale is Scale.HOUNSFIELD and not is_ct(name) and not has_window:
-            yield f"the scan looks like a CT, but the model's channel is {name}; check that it is the right scan"
+def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:
+    """Return whether a channel has another range than the 8-bit pictures of its job, and would show nothing."""
+    if normalization.method != "window" or (normalization.lower, normalization.upper) != (0, 255):
+        return False
+    lowest, highest = float(values.min()), float(values.max())
+    return lowest < highest and not (lowest >= 0 and 1 < highest <= 255)
+
+
+def _intensities(name: str, values: NDArray[np.float32], scaling: Normalization) -> str | None:
+    scale = scale_of(values)
+    if scale is Scale.CONSTANT:
+        return f"channel {name} has the same value in every voxel; export it again"
+    if scaling.method != "window":  # each scan is scaled by itself, so its unit does not matter
+        if scale is Scale.HOUNSFIELD and not is_ct(name):
+            return f"the scan looks like a CT, but the model's channel is {name}; check that it was trained on CT"
+        return None
+    found = f"values from {values.min():.4g} to {values.max():.4g}"
+    if is_ct(name):
+        remedy = "if it is a CT, convert it again with its intercept and without a window"
+        return None if scale.fits_ct else f"channel {name} does not look like Hounsfield units, with {found}; {remedy}"
+    if lacks_eight_bits(values, scaling):
+        return f"channel {name} has {found}, but the model was trained on pictures of 8 bits; check the result"
+    if _misses_window(values, scaling):
+        trained = f"{scaling.lower:.4g} to {scaling.upper:.4g}"
+        return f"channel {name} has {found}, but the model was trained on {trained}; check its unit"
+    return None
+
+
+def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:
+    """Return whether a window would show a scan as nearly uniform."""
+    lowest = values.min()
+    is_measured = values > lowest
+    is_shown = is_measured & (values >= window.lower) & (values <= window.upper)
+    is_clipped = np.count_nonzero(is_shown) < _LEAST_SHARE * np.count_nonzero(is_measured)
+    return bool(is_clipped or values.max() - lowest < _LEAST_SPAN * (window.upper - window.lower))
+
+
+def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[str]:
+    varying = [index for index, values in enumerate(image) if values.min() < values.max()]
+    equal = [(one, other) for one, other in combinations(varying, 2) if np.array_equal(image[one], image[other])]
+    colours = {index for index, name in enumerate(names) if colour_index(name) is not None}
+    colour_pairs = set(combinations(sorted(colours), 2))
+    if colour_pairs and colour_pairs <= set(equal):
+        yield "the picture is grey, but the model takes colours; give the original in colour"
+    for one, other in equal:
+        if (one, other) not in colour_pairs:  # a stain or a tint may leave two colours equal
+            yield f"channels {names[one]} and {names[other]} are the same image; give each its own file"
 
 
 def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[str]:
