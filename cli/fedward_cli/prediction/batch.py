@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -16,6 +17,7 @@ from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
+from fedward_imaging.datasets.account import Account, Role, Unused, account_of_inputs
 from fedward_imaging.datasets.layouts import Case, wanted_channels
 from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
 from fedward_imaging.dicom.results import Algorithm
@@ -24,6 +26,36 @@ from fedward_protocol.reasons import RefusedError
 
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Predictor
+
+
+@dataclass(frozen=True, slots=True)
+class Inputs:
+    """The scans to predict.
+
+    Attributes:
+        warnings: about DICOM series that are left out or doubtful.
+        account: of the files that are no DICOM.
+        dicom_files: the number of the others; an archive counts as one.
+    """
+
+    cases: list[Case]
+    warnings: list[str]
+    account: Account
+    dicom_files: int
+
+    def show(self, console: Console) -> None:
+        """Print what each file is read as. An image that cannot be read gets a warning, as it has no result."""
+        read = [str(group) for group in self.account.files if group.role is not Role.UNUSED]
+        if self.dicom_files:
+            read.append(f"{self.dicom_files} of DICOM")
+        typer.echo(printable(f"files: {', '.join(read)}"))
+        for group in self.account.groups(Role.UNUSED):
+            if group.why == Unused.FORMAT:
+                print_line(console, f"warning: no result for {group}; convert such files, as to PNG or NIfTI")
+            else:
+                typer.echo(printable(f"unused: {group}"))
+        for warning in self.warnings:
+            print_line(console, f"warning: {warning}")
 
 
 def predict_all(
@@ -43,15 +75,17 @@ def predict_all(
     Raises:
         InputError: nothing can be predicted; `out` is then untouched.
     """
-    cases, warnings = find_inputs(model, inputs, rules)
+    found = find_inputs(model, inputs, rules)
+    cases = found.cases
     if rtstruct and not any(isinstance(case, DicomCase) for case in cases):
         raise InputError("--rtstruct: needs the scans as DICOM, and the inputs have none; give their export")
     output = Output(out, cases, overwrite=overwrite, rtstruct=rtstruct)
     console = Console(stderr=True)
     typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     typer.echo(printable(f"labels: {show_values(labels.values)} (from {labels.source})"))
-    for warning in (*labels.warnings, *warnings):
+    for warning in labels.warnings:
         print_line(console, f"warning: {warning}")
+    found.show(console)
     predictor = _load(model, labels)
     algorithm = identify(model.weights)
     output.begin()
@@ -77,18 +111,23 @@ def with_progress(cases: Sequence[Case], console: Console, device: str) -> Itera
             yield case
 
 
-def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> tuple[list[Case], list[str]]:
-    """Return the scans among the inputs, and warnings about those that are left out."""
+def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None) -> Inputs:
+    """Find the scans among the inputs, and account for all other files.
+
+    Raises:
+        InputError: an input is missing, or has no scan.
+    """
     if missing := [path for path in inputs if not path.exists()]:
         raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
     dicom = find_dicom(inputs, model.plan, rules)
     try:
         cases = find_scans(dicom.others, wanted_channels(model.plan.data))
+        account = account_of_inputs(inputs, cases, dicom.files)
     except RefusedError as error:
         raise InputError(error.detail or str(error)) from error
     if dicom.cases:
         cases = with_distinct_names([(Path(case.name).absolute(), case) for case in cases] + dicom.cases)
-    return cases, dicom.warnings
+    return Inputs(cases, dicom.warnings, account, len(dicom.files))
 
 
 def _load(model: TrainedModel, labels: Labels) -> Predictor:

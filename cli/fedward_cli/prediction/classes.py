@@ -39,14 +39,13 @@ def classify_all(model: TrainedModel, options: Options) -> bool:
         InputError: nothing can be predicted; `--out` is then untouched.
     """
     table = _check_options(options)
-    found, warnings = find_inputs(model, options.inputs, options.rules)
-    cases = _named_after_files(found)
+    found = find_inputs(model, options.inputs, options.rules)
+    cases = _named_after_files(found.cases)
     console = Console(stderr=True)
     typer.echo(printable(f"channels: {', '.join(model.plan.data.modalities)}"))
     for line in _decision_rules(model):
         typer.echo(printable(line))
-    for warning in warnings:
-        print_line(console, f"warning: {warning}")
+    found.show(console)
     predictor = _load(model)
 
     header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]

@@ -38,11 +38,16 @@ class DicomCase(Case):
 
 @dataclass(slots=True)
 class DicomInputs:
-    """The DICOM scans, each with the path that it is named after, and the inputs that are no DICOM."""
+    """The DICOM scans, each with the path that it is named after, and the inputs that are no DICOM.
+
+    Attributes:
+        files: resolved paths of all DICOM files and archives, also of those that fail or are left out.
+    """
 
     cases: list[tuple[Path, Case]] = field(default_factory=list)
     others: list[Path] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    files: set[Path] = field(default_factory=set)
 
 
 def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> DicomInputs:
@@ -56,8 +61,10 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
     headers: list[Header] = []
     for path in inputs:
         own, problems = _read_headers(path)
+        found.files.update(_file_of(header.source).resolve() for header in own)
         if (rules and own) or ((own or problems) and not _has_image_files(path, plan)):
             headers += own
+            found.files.update(Path(where).resolve() for where, _ in problems)
             found.cases += [(Path(where), _failure(Path(where), reason)) for where, reason in problems]
             continue
         found.others.append(path)
@@ -131,6 +138,10 @@ def _named_after(series: Series) -> Path:
     if len(series.headers) > 1 and series.info.series_number.isdecimal():
         name += f"_series{series.info.series_number}"
     return path.parent / (name or "scan")
+
+
+def _file_of(source: Source) -> Path:
+    return source if isinstance(source, Path) else source.archive
 
 
 def _shown(source: Source) -> dict[str, Volume]:

@@ -84,10 +84,8 @@ class Predictor:
             RefusedError: it cannot be read, lacks a channel, or has other dimensions or intensities than the model.
         """
         scan = read_images(case, wanted_channels(self._plan.data))
-        warnings = [
-            *unlike_training(scan.image, None, self._plan),
-            *(FINDINGS[code][0] for code in sorted(scan.findings)),
-        ]
+        warnings = unlike_training(scan.image, None, self._plan)
+        warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
         logits = self._logits(pictures_of_scan(scan, self._plan))
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")

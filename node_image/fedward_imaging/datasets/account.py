@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -131,17 +131,18 @@ def account_of(folder: Folder, data: Data) -> Account:
     return Account(_groups(root, files, uses), sources, folder.columns)
 
 
-def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case]) -> Account:
+def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = ()) -> Account:
     """Account for the files that are given for prediction.
 
     Args:
         inputs: files and folders, as `find_scans` takes them.
         cases: the scans that it has found in them.
+        dicom: resolved paths of the files to leave out, because their series are accounted for instead.
     """
     files = []
     for given in inputs:
         files += walk(given.resolve())[0] if given.is_dir() else [given.parent.resolve() / given.name]
-    files = list(dict.fromkeys(files))
+    files = [path for path in dict.fromkeys(files) if path.resolve() not in dicom]
     if not files:
         return Account(())
     folders = [given.resolve() if given.is_dir() else given.parent.resolve() for given in inputs]

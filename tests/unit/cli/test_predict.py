@@ -130,6 +130,20 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     assert notes["raw"] in capsys.readouterr().err
 
 
+def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
+    folders.save(tmp_path / "scans/masks/a.nii.gz", models.draw()[1], models.AFFINE)
+    for name in ("photo.webp", "notes.pdf"):
+        (tmp_path / "scans" / name).write_bytes(b"not read")
+
+    assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
+
+    printed = capsys.readouterr()
+    assert "files: 1 of scans (a.nii.gz)" in printed.out
+    assert "unused: 1 file taken for masks: masks/a.nii.gz" in printed.out
+    assert "unused: 1 file of another kind: notes.pdf" in printed.out
+    assert "warning: no result for 1 file in a format that is not read: photo.webp" in printed.err
+
+
 def test_organs_that_cover_each_other_get_a_warning(run, capsys):
     assert predict(run, "scans", "--out=out") == 0
     assert "cover much of spleen, Liver_lobe in" in capsys.readouterr().err
