@@ -395,8 +395,9 @@ def _explain(error: Any, kind: type[BaseModel]) -> str:
         paths = list(_field_paths(schema, schema["$defs"]))
         misplaced = [".".join(path) for path in paths if path[-1] == name]
         near = [path[-1] for path in paths if list(path[:-1]) == parents]
-        suggestion = _suggestion(name, misplaced) or _suggestion(name, near) or _suggestion(name, map(".".join, paths))
-        return f"{field}: unknown field{suggestion}"
+        longer = [each for each in near if each.endswith(name.capitalize())]  # targetEpsilon for epsilon
+        suggestions = (_suggestion(name, known) for known in (longer, misplaced, near, map(".".join, paths)))
+        return f"{field}: unknown field{next(filter(None, suggestions), '')}"
     message = error["msg"].removeprefix("Value error, ")
     shown = "" if isinstance(value, dict | list) or error["type"] == "value_error" else f", not {json.dumps(value)}"
     return f"{field}: {message}{shown}"
