@@ -39,7 +39,7 @@ class TaskCommands:
     Attributes:
         settings: returns the main settings that were configured automatically.
         labels: returns what a hospital's labels are used for, given a function that lists names.
-        cautions: returns what a hospital should know before it approves, beyond the risks of any update.
+        cautions: returns what its updates reveal without noise, if more is known of that than for any update.
         unused_training: returns the fields of `training` that have no effect, and are therefore not shown.
         note_data: stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
         describe: returns the task's part of the result, given the hub's thresholds.
@@ -124,12 +124,12 @@ def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
 
 
 def _classification_cautions(plan: Plan) -> list[str]:
-    if not plan.training.penalties:
+    if not classifier.has_exact_head(plan):
         return []
-    whose = "in the study" if plan.aggregation.is_secure else "at your site"
     return [
-        f"The updates show the mean image features of each class. If a class has very few patients {whose}, these "
-        "describe single images, whatever privacy.minCases is."
+        "A linear head's updates show the mean image features of each class, and in a small study "
+        "who trained and with which class, to anyone who has their image. Secure aggregation and minCases do not "
+        "prevent this; only training.differentialPrivacy bounds it."
     ]
 
 

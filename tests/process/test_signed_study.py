@@ -12,9 +12,10 @@ from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
 
+from fedward_cli.privacy.account import account_of
 from fedward_cli.results import read_result
 from fedward_cli.runs.folder import Folder
-from fedward_cli.study.leaving import allowance_of, what_leaves
+from fedward_cli.study.leaving import what_leaves
 from fedward_node.gateway.audit import read_records
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.tensors import read_tensors
@@ -24,7 +25,7 @@ pytestmark = pytest.mark.process
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
 RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")
 STAYS_OR_NAMES_THE_JOB = {"token", "job", "job_uid", "attempt", "dataset", "plan", "aggregator", "round", "model"}
-CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful"}
+CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful", "terms"}
 
 
 def training_patients(count):
@@ -85,7 +86,7 @@ def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):
         for fact, value in record["facts"].items()
         if value is not None and fact not in STAYS_OR_NAMES_THE_JOB | CHOSEN_BY_THE_GATEWAY
     )
-    listed = list(what_leaves(plan, allowance_of(plan, "north", None)))
+    listed = list(what_leaves(account_of(plan, "north", None)))
     assert {fact for each in listed for fact in each.facts} - {"histograms", "reason"} == set(logged)
     for fact in ("digest", "samples", "loss", "metrics", "moments"):
         assert sum(each.most for each in listed if fact in each.facts) == logged[fact]

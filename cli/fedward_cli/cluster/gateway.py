@@ -24,10 +24,10 @@ _SEND_LOG = (
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The ε that a data set has spent: of whole updates (None if one had no guarantee), and of patients."""
+    """The ε that a data set has spent: of whole updates, and of patients; None if an update had no guarantee."""
 
     updates: float | None
-    patients: float
+    patients: float | None
 
 
 def find_gateway(namespace: str | None) -> str | None:

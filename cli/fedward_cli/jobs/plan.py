@@ -13,6 +13,7 @@ from pydantic.alias_generators import to_camel
 from fedward import tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
@@ -39,7 +40,7 @@ _NOT_FOR_BUNDLES = {
 
 
 def plan_document(job: JobFile) -> str:
-    """Return the resolved plan as YAML, and for a local run each site's data, filters and privacy budget.
+    """Return the resolved plan and its guarantees as YAML, and for a local run each site's settings.
 
     The choices of an automatic job come last. Of a job that only a hub can resolve, the spec is shown.
 
@@ -65,6 +66,7 @@ def plan_document(job: JobFile) -> str:
     if model is not None:
         required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}
         document["traffic"] = traffic(plan, model, required)
+    document["guarantees"] = guarantees(job, plan)
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
     return dump_all([document])
@@ -82,6 +84,8 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield from (f"warning: {each}" for each in learning_warnings(job, job.plan(), job.site_data))
     elif job.job.spec.training.penalties and not job.needs_hub:
         yield from (f"warning: {each}" for each in _filter_warnings(job, job.plan()))
+    if not job.needs_hub:
+        yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"

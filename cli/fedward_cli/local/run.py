@@ -19,6 +19,7 @@ from typing import Any
 from fedward.initial import describe_left_out
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_warning
 from fedward_cli.jobs.plan import learning_warnings
@@ -132,7 +133,7 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     findings = found.unsolved(plan.training, plan.data.modalities)
     for finding in findings:
         say(f"warning: {finding}")
-    for warning in learning_warnings(job, plan, found):
+    for warning in (*learning_warnings(job, plan, found), *privacy_warnings(job, plan, found)):
         say(f"warning: {warning}")
     write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)

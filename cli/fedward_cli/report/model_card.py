@@ -9,7 +9,7 @@ from pathlib import Path
 from pydantic.alias_generators import to_camel
 
 from fedward_cli.errors import InputError
-from fedward_cli.report import data, wording
+from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits
 from fedward_cli.report.table import UNKNOWN, Table
@@ -51,7 +51,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
             site.name,
             ", ".join(filters.get(site.name, ())) or "none",
             f"{site.spent_epsilon:.3g}" if site.spent_epsilon else UNKNOWN,
-            wording.guarantee(site, result),
+            guarantees.guarantee(site, result),
         ]
         for site in result.sites
     ]
@@ -62,7 +62,8 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         sites=Table(["site", "role", "training cases", "validation cases"], sites),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
         notes=list(_method_notes(out)),
-        privacy=Table(["site", "filters", "ε", "guarantee"], privacy),
+        privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
+        ethics=settings.get("study.ethics"),
         has_local_tensors="model.local" in settings,
         limits=[*cautions(board), *limits(board, result)],
         warnings=read_warnings(out),

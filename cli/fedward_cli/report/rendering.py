@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
-from fedward_cli.report import wording
+from fedward_cli.report import guarantees, wording
 from fedward_cli.report.table import escape_markdown
 
 
@@ -23,4 +23,5 @@ def render(template: str, **values: object) -> str:
     environment.filters["duration"] = lambda seconds: str(timedelta(seconds=round(seconds)))
     environment.filters["md"] = escape_markdown
     environment.globals["wording"] = wording
+    environment.globals["guarantees"] = guarantees
     return environment.get_template(template).render(**values)

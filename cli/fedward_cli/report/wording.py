@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
-from fedward_cli.results import Result, Score, SiteResult, Split
+from fedward_cli.results import Result, Score, Split
 from fedward_cli.results.metrics import OF_SITES, split_name
 from fedward_protocol.scores.known_metrics import digits_of, known_metric
 
@@ -113,14 +114,3 @@ def duration(result: Result) -> str:
         return UNKNOWN
     is_partial = result.attempt > 1 and not result.fetched
     return f"{timedelta(seconds=round(result.seconds))}{' since the last start' if is_partial else ''}"
-
-
-def guarantee(site: SiteResult, result: Result) -> str:
-    """Return the formal privacy guarantee of a site's updates."""
-    if not site.nbytes_up:
-        return "No update left this hospital."
-    if result.network and result.network.patient_privacy:
-        return f"Differential privacy of each patient, {result.network.patient_privacy}."
-    if site.meaningful:
-        return f"Differential privacy with δ = {site.delta:g}."
-    return "None: ε is too large to protect anyone." if site.spent_epsilon else "None."

@@ -37,6 +37,15 @@ class Problem(Record):
     count: Annotated[int, Field(ge=1)] = 1
 
 
+class PrivacyLoss(Record):
+    """An (ε, δ) of this job alone; an ε of None is not known."""
+
+    epsilon: Amount | None = None
+    delta: Amount = 0.0
+    epsilon_of_change: Amount | None = None
+    """For a changed diagnosis."""
+
+
 class SiteResult(Record):
     """One site's part in a run; the metrics are those of the delivered model on its validation cases."""
 
@@ -56,6 +65,10 @@ class SiteResult(Record):
     spent_epsilon: Amount = 0.0
     delta: Amount = 0.0
     meaningful: bool = False
+    patient_loss: PrivacyLoss | None = None
+    """Of a training patient, through the planned updates."""
+    update_loss: PrivacyLoss | None = None
+    """Of the whole data set, through the updates that the hub received with the gateway's noise."""
 
 
 class ModelRecord(Record):
@@ -80,6 +93,13 @@ class Network(Record):
     filters: tuple[str, ...] = ()
     patient_privacy: str = ""
     """Differential privacy of each patient that the built-in program was asked for."""
+    score_loss: PrivacyLoss | None = None
+    """Of a validation or test patient; None if the scores have no noise."""
+    quorum: Count = 0
+    """The fewest sites in a round's sum; 0 if it is not known."""
+    colluding_sites: Count = 0
+    """That shared noise allows for; 0 if each site adds all of its noise."""
+    has_initial_weights: bool = False
 
 
 class Segmentation(Record):

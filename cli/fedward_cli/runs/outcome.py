@@ -26,7 +26,7 @@ from fedward_cli.results import (
 from fedward_cli.results.metrics import overall_metrics, overall_score
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
-from fedward_cli.runs import unchanged
+from fedward_cli.runs import losses, unchanged
 from fedward_cli.runs.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.runs.evaluations import evaluations_of, gaps
 from fedward_cli.runs.folder import Attempt, Folder
@@ -35,6 +35,7 @@ from fedward_cli.tasks import TaskRecords, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.tensors import Layout
@@ -61,7 +62,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     plan, status, network = attempt.plan, history.status, attempt.plan.model.network
     model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
     model_round = model.round if model else -1
-    sites = tuple(_site(name, plan, history, model_round) for name in plan.sites)
+    sites = tuple(_site(name, plan, history, model_round, ending) for name in plan.sites)
     by_site = {site.name: site.metrics for site in sites}
     pooled_auc = pooled_aucs(history.records).get(model_round)
     commands = commands_of(plan)
@@ -97,6 +98,10 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             is_secure=plan.aggregation.is_secure,
             filters=tuple(each.name for each in plan.privacy.filters),
             patient_privacy=_patient_privacy(plan),
+            score_loss=losses.of_scores(plan),
+            quorum=plan.rounds.quorum,
+            colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
+            has_initial_weights=plan.model.initial is not None,
         ),
         segmentation=task.segmentation,
         classification=task.classification,
@@ -150,7 +155,7 @@ def _patient_privacy(plan: Plan) -> str:
     return f"{strength}, δ = {settings.delta:g}"
 
 
-def _site(name: str, plan: Plan, history: History, model_round: int) -> SiteResult:
+def _site(name: str, plan: Plan, history: History, model_round: int, ending: Ending) -> SiteResult:
     status = next((each for each in history.status.sites if each.name == name), pb.SiteStatus(name=name))
     records = [record for record in history.records if record.site == name]
     releases = [record.release for record in records if record.release is not None]
@@ -174,6 +179,9 @@ def _site(name: str, plan: Plan, history: History, model_round: int) -> SiteResu
         spent_epsilon=max((release.spent_epsilon for release in releases), default=0.0),
         delta=max((release.delta for release in releases), default=0.0),
         meaningful=bool(releases) and releases[-1].meaningful,
+        # The number of patients costs seconds of accounting, so it waits for the end.
+        patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0),
+        update_loss=losses.of_updates(releases),
     )
 
 

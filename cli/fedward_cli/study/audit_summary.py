@@ -9,10 +9,13 @@ from typing import Any
 
 from rich.filesize import decimal
 
+from fedward_cli.privacy.wording import shown
 from fedward_cli.report.rendering import render
+from fedward_cli.study.audit_protection import Protection
 from fedward_cli.study.pages import plain
 from fedward_node.gateway.audit import Verdict, read_records
 from fedward_protocol.files import write_file
+from fedward_protocol.privacy.loss import Loss
 from fedward_protocol.spreadsheets import csv_text
 
 PAGE = "summary.html"
@@ -45,12 +48,21 @@ class Period:
     statistics: int = 0
     spent_epsilon: float | None = None
     spent_epsilon_of_patients: float | None = None
+    spent_delta: float | None = None
+    spent_delta_of_patients: float | None = None
+    scores_without_noise: int = 0
+    has_unbounded_updates: bool = False
+    """Whether an update without a patient's ε has left the data set, whose patients then have no guarantee."""
 
     @property
     def privacy_loss(self) -> str:
-        parts = [f"{self.spent_epsilon:.3g}"] if self.spent_epsilon else []
-        parts += [f"{self.spent_epsilon_of_patients:.3g} per patient"] if self.spent_epsilon_of_patients else []
-        return ", ".join(parts) or ("no guarantee" if self.updates else "")
+        """The data set's ε at the last of these updates."""
+        parts = [_rated(self.spent_epsilon, self.spent_delta)] if self.spent_epsilon else []
+        if self.spent_epsilon_of_patients and self.has_unbounded_updates:
+            parts.append("per patient no guarantee, because of earlier updates without one")
+        elif self.spent_epsilon_of_patients:
+            parts.append(f"per patient {_rated(self.spent_epsilon_of_patients, self.spent_delta_of_patients)}")
+        return "; ".join(parts) or ("no guarantee" if self.updates else "")
 
 
 @dataclass(slots=True)
@@ -64,6 +76,7 @@ class Job:
     approver: str | None = None
     has_sent: bool = False
     has_cohort: bool = False
+    protection: Protection = field(default_factory=Protection)
 
 
 class Summary:
@@ -74,6 +87,9 @@ class Summary:
         self._jobs: dict[str, Job] = {}
         self._periods: dict[tuple[str, str, str], Period] = {}
         self._updates: set[tuple[str, int, str]] = set()
+        self._unbounded: set[str] = set()
+        self._deltas: dict[str, dict[str, float]] = {}
+        """The δ that trainers reported, by data set and job."""
         for record in records:
             self._add(record["time"][:16].replace("T", " "), record["event"], record["facts"])
 
@@ -93,6 +109,7 @@ class Summary:
             return
         job = self._jobs.setdefault(_uid(facts), Job(facts["job"], facts.get("dataset", "")))
         job.statement = facts.get("study") or job.statement
+        job.protection.terms = facts.get("terms") or job.protection.terms
         job.has_cohort |= event == "cohort"
         # Earlier releases have the approval only in the records of the job's trainer.
         if facts.get("approved_by") and job.approver is None:
@@ -102,11 +119,11 @@ class Summary:
             if not job.has_sent:
                 job.history.append((time, "The first result left."))
             job.has_sent = True
-            self._count(time, event, facts)
+            self._count(time, event, facts, job.protection)
         elif text := _sentence(event, facts):
             job.history.append((time, text))
 
-    def _count(self, time: str, event: str, facts: Facts) -> None:
+    def _count(self, time: str, event: str, facts: Facts, protection: Protection) -> None:
         period = self._period(time, facts)
         if event == "update":
             update = (_uid(facts), facts["round"], facts["digest"])
@@ -117,7 +134,18 @@ class Summary:
             period.update_bytes += facts["nbytes"]
             period.spent_epsilon = facts.get("spent_epsilon") or None
             period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
-        period.scores += bool(facts.get("metrics") or facts.get("histograms"))
+            protection.add_update(facts)
+            if not facts.get("reported_epsilon"):
+                self._unbounded.add(period.dataset)
+            self._deltas.setdefault(period.dataset, {})[period.job_uid] = facts.get("reported_delta") or 0
+            datasets = {period.dataset, *protection.terms.get("same_patients", ())}
+            period.has_unbounded_updates = bool(datasets & self._unbounded)
+            period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
+            period.spent_delta_of_patients = sum(sum(self._deltas.get(each, {}).values()) for each in datasets) or None
+        if facts.get("metrics") or facts.get("histograms") or facts.get("noisy"):
+            protection.add_scores(facts)
+            period.scores += 1
+            period.scores_without_noise += "noisy" not in facts
 
     def _period(self, time: str, facts: Facts) -> Period:
         month, uid, dataset = time[:7], _uid(facts), facts.get("dataset", "")
@@ -135,6 +163,13 @@ def write_summary(log: Path, verdict: Verdict, out: Path) -> Summary:
     write_file(out / RELEASES, csv_text(releases).encode("utf-8-sig"))
     write_file(out / EVENTS, csv_text([("time", "job", "dataset", "event"), *events]).encode("utf-8-sig"))
     return summary
+
+
+def _rated(epsilon: float, delta: float | None) -> str:
+    if delta is None:
+        return f"ε = {epsilon:.3g} at a δ that was not recorded"
+    loss = Loss(epsilon, delta)
+    return shown(loss) if loss.is_meaningful else f"no guarantee ({shown(loss)})"
 
 
 def _uid(facts: Facts) -> str:

@@ -1,16 +1,22 @@
-"""Describe in plain language what a gateway's `Allowance` lets leave."""
+"""Describe in plain language what an `Account` lets leave."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND, Allowance
-from fedward_node.gateway.quota import planned_validations
-from fedward_operator.api.policy import Exported, Privacy, SitePolicySpec
-from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
+from fedward_cli.privacy.account import Account
+from fedward_cli.privacy.wording import summed_sites
+from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
+from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
+from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, SparseVector
+from fedward_protocol.privacy.score_noise import noisy_metrics
 
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
+_SHARED = {
+    "counts": "Number of cases in the data set",
+    "statistics": "Statistics of the data set: sizes, intensities, and names and counts of labels and classes",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,53 +35,57 @@ class Leaving:
     most: int | None = None
 
 
-def allowance_of(plan: Plan, site: str, policy: SitePolicySpec | None) -> Allowance:
-    """Return what the gateway will enforce; without a policy, the job's own protection."""
-    privacy = policy.privacy if policy else Privacy()
-    return Allowance.of(
-        plan,
-        site,
-        min_cases=privacy.min_cases,
-        required_filters=privacy.required_filters,
-        limits=privacy.evaluation,
-        exports=(policy.export if policy else Exported()).metrics,
-    )
-
-
-def what_leaves(plan: Plan, allowance: Allowance, *, is_foreign: bool = False) -> Iterator[Leaving]:
-    """Yield everything that leaves through the gateway, the most revealing first.
-
-    With `is_foreign`, the researcher's code runs, so what the gateway cannot check is marked as that code's claim.
-    """
-    rounds = plan.rounds.count
-    counted = "cases or patients, as the foreign code counts them" if is_foreign else "patients"
-    groups = f"only for groups of {allowance.min_cases} or more {counted}" if allowance.min_cases > 1 else "none"
-    if allowance.has_updates and rounds:
-        each_round = f"each round, {_times(rounds)}"
-        protection = _protection_of_updates(plan, allowance, is_foreign)
-        yield Leaving("What the model has learnt here (the update)", each_round, protection, ("digest",), rounds)
+def what_leaves(account: Account) -> Iterator[Leaving]:
+    """Yield everything that leaves, the most revealing first. What foreign code only claims is marked."""
+    plan, allowance = account.plan, account.allowance
+    counted = "cases or patients, as the foreign code counts them" if account.is_foreign else "patients"
+    groups = _groups(allowance.min_cases, counted)
+    if account.sends_updates:
+        rounds = plan.rounds.count
+        how_often = _up_to(rounds, most_updates(plan))
+        vote = ", with a vote on post-processing" if account.has_exact_vote else ""
+        what = f"What the model has learnt here (the update){vote}"
+        yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
+        error = ", mean training error" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")
-        yield Leaving("Number of training cases and steps, mean training error", each_round, groups, facts, rounds)
-    if allowance.has_updates:
-        yield from _scores(allowance, "validation", planned_validations(plan), groups)
-    if allowance.has_test:
-        yield from _scores(allowance, "test", 1, groups)
-        if allowance.has_gains and allowance.has_updates:
-            what = "How much better the model is than one trained here alone"
-            yield Leaving(what, "once", groups, ("gains",), 1)
+        yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
+    if account.sends_scores:
+        yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
+    if account.share in _SHARED:
+        protection = _groups(allowance.min_cases, "patients")
+        yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
+    held_out = "" if allowance.noise else ", validation"
     facts = ("training_cases", "validation_cases", "skipped_cases")
-    yield Leaving("Numbers of training, validation and unreadable cases", "at each connection", groups, facts)
+    yield Leaving(f"Numbers of training{held_out} and unreadable cases", "at each connection", groups, facts)
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
-    how_often = f"up to {PROGRESS_PER_SECOND:g} times a second"
     yield Leaving(
-        f"Progress, durations, error codes, your filters and spent ε{exported}",
-        how_often,
-        "no free text",
+        f"Progress, timing, error codes, your filters and spent ε{exported}",
+        f"up to {PROGRESS_PER_SECOND:g} times a second",
+        "no free text; a code can tell a fact of one case",
         ("seconds", "reason"),
     )
 
 
-def _scores(allowance: Allowance, split: str, times: int, groups: str) -> Iterator[Leaving]:
+def _groups(min_cases: int, counted: str) -> str:
+    return f"exact; of {min_cases} or more {counted}" if min_cases > 1 else "none"
+
+
+def _noisy_scores(account: Account) -> Iterator[Leaving]:
+    plan, allowance = account.plan, account.allowance
+    assert allowance.noise is not None
+    protection = "your gateway adds noise"
+    if not account.is_foreign:
+        protection += " for each patient" if account.protects_held_out else ", but too little"
+    for split, leaves in (("validation", allowance.has_updates), ("test", allowance.has_test)):
+        if leaves:
+            is_test = split == "test"
+            times = allowance.noise.releases(is_test=is_test)
+            what = f"Scores on your {split} patients: counts and sums for {noisy_metrics(plan, is_test=is_test)[0]}"
+            yield Leaving(what, f"at most {_times(times)}", protection, ("noisy",), times)
+
+
+def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
+    plan, allowance = account.plan, account.allowance
     parts = {}
     if allowance.most_metrics:
         parts["metrics"] = f"up to {allowance.most_metrics} means"
@@ -84,23 +94,43 @@ def _scores(allowance: Allowance, split: str, times: int, groups: str) -> Iterat
     # Segmentation sends none, but the gateway would let them pass.
     if allowance.most_classes:
         parts["histograms"] = "of a classifier, histograms"
-    if parts:
-        what = f"Scores on your {split} patients: {'; '.join(parts.values())}"
-        yield Leaving(what, _times(times), groups, tuple(parts), times)
+    content = "; ".join(parts.values())
+    # The gateway counts models. It cannot tell whether foreign code sends the same scores of one again.
+    again = "; it can resend" if account.is_foreign else ""
+    if allowance.has_updates:
+        planned = planned_validations(plan)
+        how_often = _up_to(planned, most_validations(plan)) + again
+        yield Leaving(f"Scores on your validation patients: {content}", how_often, groups, tuple(parts), planned)
+        content = "the same"
+    if allowance.has_test:
+        yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, tuple(parts), 1)
+        if allowance.has_gains and allowance.has_updates:
+            yield Leaving("How much better the model is than one trained here alone", "once", groups, ("gains",), 1)
 
 
-def _protection_of_updates(plan: Plan, allowance: Allowance, is_foreign: bool) -> str:
+def _protection_of_updates(account: Account) -> str:
+    plan, allowance = account.plan, account.allowance
     parts = [_describe(rule) for rule in allowance.filters]
     if plan.training.differential_privacy:
-        claim = "the foreign code claims to add noise for each patient"
-        noise = "trained with noise that protects each patient"
-        if plan.training.differential_privacy.shared_noise:
-            noise = "trained with your part of the noise that protects each patient in the sum"
-        parts.insert(0, claim if is_foreign else noise)
-    parts.append("the hub sees only the sum of all sites" if allowance.is_masked else "the hub sees yours alone")
+        parts.insert(0, _describe_training(account))
+    if allowance.is_masked:
+        parts.append(f"the hub sees only a sum of {summed_sites(plan.rounds.quorum, len(plan.training_sites))}")
+    else:
+        parts.append("the hub sees yours alone")
     if plan.model.local:
         parts.append("some layers stay here")
     return "; ".join(parts) if len(parts) > 1 or allowance.is_masked else f"none; {parts[0]}"
+
+
+def _describe_training(account: Account) -> str:
+    private = account.plan.training.differential_privacy
+    if account.is_foreign:
+        return "the foreign code claims to add noise for each patient"
+    if not account.protects_training:
+        return "trained with noise, but without a guarantee"
+    if private and private.shared_noise:
+        return "trained with your part of the noise that protects each patient in the sum"
+    return "trained with noise that protects each patient"
 
 
 def _describe(rule: Filter) -> str:
@@ -115,6 +145,10 @@ def _describe(rule: Filter) -> str:
             return f"only {rule.keep:.0%} leave, with weak noise"
         case Exclude():
             return "some layers are removed"
+
+
+def _up_to(planned: int, most: int) -> str:
+    return f"at most {_times(most)}" if planned == most else f"{_times(planned)}, at most {most}"
 
 
 def _times(count: int) -> str:

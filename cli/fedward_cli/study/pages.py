@@ -14,7 +14,7 @@ from fedward_cli.study.review import Review, Row
 
 _WIDTH = 100
 _LABEL_WIDTH = 16
-_IN_SHORT_FORM = ("Data", "Program", "Differences")
+_IN_SHORT_FORM = ("Data", "Program", "Privacy loss", "Differences")
 
 
 def plain(text: object) -> str:
@@ -34,9 +34,10 @@ def visible(code: str) -> str:
 def as_text(review: Review, *, is_short: bool = False) -> str:
     """Return the review for a terminal; the short form is what `approve` shows."""
     lines = [plain(f"{review.job} at {review.site}: {review.state}")]
+    lines += ["", textwrap.fill(plain(review.guarantee), _WIDTH)]
     lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
     facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]
-    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital, and how often by the plan"]
+    lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital"]
     for each in review.leaving[:1] if is_short else review.leaving:
         lines += _bullets([f"{each.what}; {each.how_often}. Protection: {each.protection}."])
     lines += _bullets(["Scores, counts and progress; fedward review lists them." if is_short else review.stays])

@@ -18,6 +18,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile, load_job
 from fedward_cli.jobs.plan import create_first_model
+from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import traffic
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions
@@ -27,6 +28,7 @@ from fedward_operator.site.admission import approval_digest, violates_privacy
 from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import view_site_job
 from fedward_protocol.plan import Plan, explain_unreadable
+from fedward_protocol.privacy.utility import can_be_estimated
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +114,21 @@ def of_file(file: Path) -> list[Subject]:
         )
     plan = job.plan()
     sites = [site for site in plan.sites if site in job.policies] or plan.training_sites[:1]
-    return [_measured(_of_job_file(job, plan, site), job.job.spec.model, job) for site in sites]
+    subjects = [_of_job_file(job, plan, site) for site in sites]
+    counted = _counted(job, plan)
+    return [_measured(replace(each, inspected=counted.get(each.site)), job.job.spec.model, job) for each in subjects]
+
+
+def _counted(job: JobFile, plan: Plan) -> dict[str, InspectedDataset]:
+    """Return the sites' numbers of patients if they are known, or if a private job's folders are on this machine."""
+    found = job.site_data
+    if found is None and job.policies and can_be_estimated(plan):
+        with suppress(InputError):
+            found = survey_sites(job, lambda _: None)
+    return {
+        site: InspectedDataset(name=plan.data.dataset, basis="0" * 32, complete=each.cases, patients=each.patients)
+        for site, each in (found.statistics if found else {}).items()
+    }
 
 
 def _of_job_file(job: JobFile, plan: Plan, site: str) -> Subject:

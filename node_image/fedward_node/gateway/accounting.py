@@ -8,12 +8,8 @@ from dataclasses import dataclass
 from fedward_protocol.plan import GaussianNoise
 from fedward_protocol.privacy.gaussian import gaussian_delta as gaussian_delta  # its released import path
 from fedward_protocol.privacy.gaussian import gaussian_epsilon as gaussian_epsilon
-
-MEANINGFUL_EPSILON = 10.0
-"""A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
-
-DEFAULT_DELTA = 1e-5
-"""Below 1 / number of patients for any hospital's data set."""
+from fedward_protocol.privacy.loss import DEFAULT_DELTA as DEFAULT_DELTA
+from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON as MEANINGFUL_EPSILON
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from typing import IO, Any
 
 import numpy as np
 
-from fedward_node.gateway.accounting import DEFAULT_DELTA, MEANINGFUL_EPSILON, Cost, gaussian_cost
+from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost, gaussian_cost
 from fedward_node.gateway.keys import derive_key
 from fedward_node.gateway.masking import MaskedUpdate
 from fedward_node.noise import Random, Reals
@@ -35,6 +35,7 @@ from fedward_protocol.encodings.updates import (
 )
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.plan import Encoding, Exclude, Filter, GaussianNoise, Model, NormClip, Percentile, SparseVector
+from fedward_protocol.privacy.loss import Loss
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import BlockSource, Layout, Values
 
@@ -326,7 +327,7 @@ def filter_update(
             cost=best.cost if best else None,
             epsilon=best.epsilon if best else 0.0,
             delta=best.delta if best and best.cost.gaussian else 0.0,
-            meaningful=best is not None and best.epsilon <= MEANINGFUL_EPSILON,
+            meaningful=best is not None and Loss(best.epsilon, best.delta).is_meaningful,
             seconds=time.monotonic() - started,
             masked_samples=masked.samples if masked else 0,
             nbytes_in=model.encoded("fp32").nbytes,

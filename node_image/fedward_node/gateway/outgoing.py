@@ -11,6 +11,7 @@ from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
+from fedward_node.gateway.terms import terms_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import JobToken
@@ -89,7 +90,7 @@ class Outgoing:
         if is_small_group(self._patients("validation"), self._token.min_cases):
             hello.validation_cases = 0
         cases = {name: getattr(hello, name) for name in ("training_cases", "validation_cases", "skipped_cases")}
-        await self._audit.write("attend", self._token, **cases)
+        await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
         _log.info("trainer connected", extra=cases)
         return hello
 

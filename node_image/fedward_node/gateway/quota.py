@@ -7,6 +7,8 @@ from pathlib import Path
 
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
+from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.score_noise import noisy_scores
 from fedward_protocol.wire import federation_pb2 as pb
 
 _ENTRY = re.compile(r"\d+ [0-9a-f]{64}")
@@ -18,7 +20,15 @@ _SPARE_VERSIONS = 10
 
 def most_updates(plan: Plan) -> int:
     """Return the number of different updates that can leave, whatever hub and trainer repeat."""
-    return _FACTOR_AFTER_RESTART * plan.rounds.count + _SPARE_VERSIONS
+    if shared_noise.settings_of(plan):  # a second version of a round is refused
+        return plan.rounds.count
+    return _most_versions(plan)
+
+
+def most_validations(plan: Plan) -> int:
+    """Return the number of models whose validation can leave, whatever hub and trainer repeat."""
+    noise = noisy_scores(plan)
+    return noise.validations if noise else _FACTOR_AFTER_RESTART * planned_validations(plan)
 
 
 def planned_validations(plan: Plan) -> int:
@@ -44,7 +54,7 @@ class Quota:
         trained, version = (f"{header.round} {digest.hex()}" for digest in (header.model_digest, header.digest))
         if not self._take(token, "updates", trained, _allowed(token, plan.rounds.count)):
             return False
-        return self._take(token, "versions", version, most_updates(plan))
+        return self._take(token, "versions", version, _most_versions(plan))
 
     def take_validation(self, token: JobToken, plan: Plan, model_digest: bytes) -> bool:
         """Count the validation of a model, and return whether its scores may leave."""
@@ -62,6 +72,10 @@ class Quota:
         with path.open("a") as file:
             file.write(f"\n{entry}")  # on a line of its own, also after one that a full disk has cut short
         return True
+
+
+def _most_versions(plan: Plan) -> int:
+    return _FACTOR_AFTER_RESTART * plan.rounds.count + _SPARE_VERSIONS
 
 
 def _allowed(token: JobToken, planned: int) -> int:

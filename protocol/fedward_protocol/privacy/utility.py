@@ -47,6 +47,12 @@ def can_be_estimated(plan: Plan) -> bool:
     return plan.model.is_built_in and plan.training.differential_privacy is not None and plan.rounds.count > 0
 
 
+def training_patients(plan: Plan, patients: int) -> int:
+    """Return about how many of a site's patients train; a data set can have a split of its own."""
+    share = 1 - plan.data.validation_fraction - (plan.data.test_fraction or 0)
+    return max(1, round(share * patients))
+
+
 def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) -> str | None:
     """Return a warning if a job would spend its ε on a model that hardly learns.
 
@@ -55,8 +61,7 @@ def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) 
         parameters: that are trained.
         site_patients: all patients of each site that trains, also those that the job holds out.
     """
-    share = 1 - plan.data.validation_fraction - (plan.data.test_fraction or 0)
-    patients = [max(1, round(share * count)) for count in site_patients]
+    patients = [training_patients(plan, count) for count in site_patients]
     if not can_be_estimated(plan) or not patients:
         return None
     ratio = noise_to_signal(plan, parameters, patients)

@@ -136,14 +136,14 @@ def test_epsilon_is_rated(tmp_path):
     )
     text = Page(runs.write(tmp_path, runs.result(sites=sites))).text
     assert "ε is too large to protect anyone" in text
-    assert "1.9 Differential privacy with δ = 1e-05" in text
+    assert "1.9 Differential privacy of the whole data set, ε = 1.93, δ = 1e-05" in text
     assert "No update left this" in text
 
 
 def test_privacy_of_patients_and_masked_updates_are_shown(tmp_path):
     trained = Network(name="UNet", is_secure=True, patient_privacy="ε = 8, δ = 1e-05")
     text = Page(runs.write(tmp_path, runs.result(network=trained))).text
-    assert "Differential privacy of each patient, ε = 8, δ = 1e-05." in text
+    assert "Differential privacy of each training patient, ε = 8, δ = 1e-05 (more for a changed diagnosis)." in text
     assert "the hub could read only their sum" in text
 
 

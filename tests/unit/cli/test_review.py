@@ -60,10 +60,10 @@ def test_the_job_and_the_policy_together_protect_what_leaves():
     plan = plan_for(rounds=Rounds(count=30, quorum=1, deadline_s=60, grace_s=1))
     found = review(subject(plan, rules, spent=Spent(updates=5.0, patients=0)))
     update, _, scores, *_ = found.leaving
-    assert ("noise of 10" in update.protection, update.how_often) == (True, "each round, 30 times")
+    assert ("noise of 10" in update.protection, update.how_often) == (True, "30 times, at most 70")
     assert ("up to 3 means" in scores.what, "10 or more patients" in scores.protection) == (True, True)
     # The table in docs/privacy.md rounds it to 4.9 for this noise and 30 rounds.
-    assert dict(found.facts)["Privacy loss"].startswith("ε = 4.87 ")
+    assert dict(found.facts)["Privacy loss"].startswith("for the whole data set ε = 4.87, δ = 1e-05 ")
     assert "3 of your budget of 8 is left" in dict(found.facts)["Privacy loss"]
     assert any("budget may be spent" in each for each in found.warnings)
 
@@ -81,6 +81,7 @@ def test_with_shared_noise_the_hospital_reads_the_epsilon_of_its_own_part():
     rounds = Rounds(count=30, quorum=13, deadline_s=60, grace_s=1)
     sites = ("north", *(f"site-{number}" for number in range(12)))
     found = review(subject(plan_for(sites=sites, rounds=rounds, training=Training(differential_privacy=private))))
+    assert found.leaving[0].how_often == "at most 30 times"
     # As in the table of docs/privacy.md.
     assert "at most one other site colludes with the hub; if all do, ε = 13.1" in dict(found.facts)["Privacy loss"]
     assert any("adds 1/12 of the noise" in each for each in found.warnings)
@@ -94,7 +95,7 @@ def test_a_classifiers_noise_is_shown_as_an_epsilon_and_a_weak_one_gets_warnings
     unlimited = review(subject(plan))
     limited = review(subject(plan, policy(privacy={"patientBudget": {"epsilon": 8, "delta": 1e-4}})))
     # dp-accounting gives 37.6 for 30 Gaussian releases with a multiplier of 1.
-    assert "for each patient ε = 37.6" in dict(unlimited.facts)["Privacy loss"]
+    assert "for each training patient ε = 37.6" in dict(unlimited.facts)["Privacy loss"]
     assert ["repeats rounds" in dict(each.facts)["Privacy loss"] for each in (unlimited, limited)] == [True, False]
     assert any("without enough noise" in each for each in unlimited.warnings)
     assert any("budget for patients will be spent" in each for each in limited.warnings)
@@ -135,7 +136,9 @@ def test_a_job_is_compared_with_the_closest_approved_one():
     close = plan_for(model=script(), seed=1)
     plan = plan_for(model=script(**{"train.py": "import os\n"}))
     found = review(subject(plan, approved_before=(site_job(), site_job(close))))
-    assert dict(found.facts)["Differences"].endswith("the code file train.py has changed; seed: was 1, is 0")
+    assert dict(found.facts)["Differences"].endswith(
+        "May protect less: the code file train.py has changed. Others: seed: was 1, is 0"
+    )
 
 
 def test_a_researcher_reviews_a_file_beforehand(tmp_path, command):

@@ -1,0 +1,42 @@
+"""What `fedward plan` and `fedward run` show of privacy: the sentences of the hospitals' reviews."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from fedward_cli.jobs.findings import SiteData
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.privacy import claims
+from fedward_cli.privacy.account import Account, account_of
+from fedward_protocol.plan import Plan
+
+
+def guarantees(job: JobFile, plan: Plan) -> list[dict[str, Any]]:
+    """Return each different guarantee with its sites and their privacy loss."""
+    found: dict[tuple[str, ...], list[str]] = {}
+    for site, account in _accounts(job, plan, job.site_data).items():
+        found.setdefault((claims.guarantee(account), *claims.privacy_loss(account)), []).append(site)
+    return [{"sites": sites, "summary": summary, "privacyLoss": loss} for (summary, *loss), sites in found.items()]
+
+
+def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[str]:
+    """Return where a job protects less than it seems to. One that asks for no protection gets only its task's."""
+    private = plan.training.differential_privacy
+    # With a target, the number of patients changes no warning, and the search for the noise takes seconds.
+    counted = None if private and private.target_epsilon else found
+    warnings: list[str] = []
+    for account in _accounts(job, plan, counted).values():
+        seems_protected = account.training or account.held_out or account.whole_site or account.allowance.is_masked
+        warnings += (
+            claims.risks(account) if seems_protected and not account.is_foreign else claims.task_cautions(account)
+        )
+    return list(dict.fromkeys(warnings))
+
+
+def _accounts(job: JobFile, plan: Plan, found: SiteData | None) -> dict[str, Account]:
+    patients = {site: each.patients for site, each in found.statistics.items()} if found else {}
+    policies = {site: policy.spec for site, policy in job.policies.items()}
+    return {
+        site: account_of(plan, site, policies.get(site), image=job.job.spec.image, patients=patients.get(site))
+        for site in plan.sites
+    }

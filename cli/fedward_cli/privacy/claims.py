@@ -1,0 +1,173 @@
+"""The sentences of an `Account`: what is guaranteed, with which ε, and what is not."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_cli.privacy.account import Account
+from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_cli.tasks import commands_of
+from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.loss import Loss
+
+_SHARED = {"counts": "the data set's daily count", "statistics": "the data set's daily statistics"}
+
+
+def guarantee(account: Account) -> str:
+    """Return one sentence with all that is guaranteed, and all that is not."""
+    bounded = _joined([f"what {each}" for each in _bounded(account)])
+    unbounded = f"nothing limits what {_joined(list(_unbounded(account)))} reveal"
+    if account.is_foreign:
+        link = f"; your gateway limits {bounded}, but" if bounded else ", so"
+        return f"This job runs foreign code{link} {unbounded} about a patient, even images and names."
+    start = "This job sends no scans, label files or patient names"
+    if bounded:
+        return f"{start}, and noise limits {bounded}; {unbounded} about a patient."
+    return f"{start}, but {unbounded} about a patient, such as that they took part, or their diagnosis."
+
+
+def _bounded(account: Account) -> Iterator[str]:
+    if (loss := account.training) and account.protects_training:
+        shared = shared_noise.settings_of(account.plan)
+        condition = f" if {collusion(shared.colluding_sites)}" if shared else ""
+        yield f"its planned updates reveal about each training patient{condition} ({shown(loss)}; {change_of(loss)})"
+    elif (loss := account.whole_site) and account.protects_site:
+        yield f"its planned updates reveal about your patients ({shown(loss)})"
+    if (loss := account.held_out) and account.protects_held_out and account.sends_scores:
+        is_equal = account.protects_training and _are_alike(loss, account.training)
+        numbers = "the same ε" if is_equal else f"{shown(loss)}; {change_of(loss)}"
+        yield f"its scores reveal about each validation or test patient ({numbers})"
+
+
+def _are_alike(one: Loss, other: Loss | None) -> bool:
+    return other is not None and (shown(one), change_of(one)) == (shown(other), change_of(other))
+
+
+def _unbounded(account: Account) -> Iterator[str]:
+    if account.sends_updates and not (account.protects_training or account.protects_site):
+        yield "its updates"
+    elif account.has_exact_vote and not account.protects_site:
+        yield "its vote on post-processing"
+    if account.sends_scores and not account.protects_held_out:
+        yield "its scores"
+    if account.sends_training_error:
+        yield "its training error"
+    yield from ("counts", "timing", "error codes")
+    if account.share in _SHARED:
+        yield _SHARED[account.share]
+    if account.plan.model.initial:
+        yield "the supplied weights"
+
+
+def privacy_loss(account: Account) -> list[str]:
+    """Return the ε of each group of patients, or that it has none."""
+    parts = []
+    if loss := account.whole_site:
+        budget = account.privacy.budget
+        parts.append(f"for {WHOLE_SITE} {_rated(loss, _repeats(loss, budget.epsilon if budget else None))}")
+    if loss := account.training:
+        details = (change_of(loss), _against_the_hub(account, loss))
+        parts.append(f"for each training patient {_rated(loss, *details)}{_if_foreign(account)}")
+    if account.sends_updates and not parts:
+        parts.append("not bounded for training patients")
+    if (loss := account.held_out) and account.sends_scores:
+        parts.append(f"for each validation or test patient {_rated(loss, change_of(loss))}{_if_foreign(account)}")
+    elif account.sends_scores:
+        parts.append("not bounded for validation and test patients, whose scores no budget counts")
+    return parts or ["neither updates nor scores leave"]
+
+
+def _rated(loss: Loss, *details: str) -> str:
+    return f"{shown(loss)}{'' if loss.is_meaningful else ', which is no guarantee'} ({'; '.join(details)})"
+
+
+def _against_the_hub(account: Account, loss: Loss) -> str:
+    """Return by how much a dishonest hub can raise a training patient's ε."""
+    if shared := shared_noise.settings_of(account.plan):
+        alone = shared_noise.epsilon_alone(account.plan)
+        return f"this holds if {collusion(shared.colluding_sites)}; if all do, ε = {alone:.3g}"
+    budget = account.privacy.patient_budget
+    return _repeats(loss, budget.epsilon if budget else None)
+
+
+def _repeats(loss: Loss, budget: float | None) -> str:
+    if budget is not None and (loss.of_repeats is None or budget < loss.of_repeats):
+        return "your budget limits repeated rounds"
+    return f"{'more' if loss.of_repeats is None else f'{loss.of_repeats:.3g}'} if the hub repeats rounds"
+
+
+def _if_foreign(account: Account) -> str:
+    return ", as the foreign code claims; your gateway cannot check that" if account.is_foreign else ""
+
+
+def risks(account: Account) -> Iterator[str]:
+    """Yield how the job could reveal something about a patient, the gravest first."""
+    plan = account.plan
+    if account.is_foreign:
+        yield (
+            "Foreign code runs on your data. It can read the whole folder, ignore opt-outs, and hide data in what "
+            "leaves. Have it read before you approve."
+        )
+    if account.sends_scores and account.held_out is None:
+        remedy = "" if account.is_foreign else ", only evaluation.noise (in a policy: privacy.evaluation.maxEpsilon)"
+        yield (
+            "A chosen model can single out a held-out patient and show their diagnosis, because scores leave without "
+            f"noise. So can two jobs that differ by one opt-out. Neither minCases nor a budget prevents this{remedy}."
+        )
+    yield from _flaws(account)
+    if account.sends_updates and not (account.protects_training or account.protects_site):
+        yield from _risks_of_updates(account)
+    elif account.has_exact_vote and not account.protects_site:
+        yield "The updates contain a vote of validation patients without noise (training.largestComponent)."
+    if plan.model.initial:
+        yield "The job starts from supplied weights. Fedward cannot check them, and no ε covers what they have learnt."
+    if account.sends_updates:
+        yield from _risks_of_other_sites(account)
+
+
+def task_cautions(account: Account) -> list[str]:
+    """Return what the updates of this task reveal beyond those of any other."""
+    commands = commands_of(account.plan)
+    is_exposed = account.sends_updates and not (account.protects_training or account.protects_site)
+    return commands.cautions(account.plan) if commands and is_exposed else []
+
+
+def _flaws(account: Account) -> Iterator[str]:
+    losses = {"training patients": account.training, WHOLE_SITE: account.whole_site}
+    if account.sends_scores:
+        losses["validation and test patients"] = account.held_out
+    for whom, loss in losses.items():
+        if loss is not None and (flaw := flaw_of(loss)):
+            yield f"The noise for {whom} is no guarantee: {flaw}."
+
+
+def _risks_of_updates(account: Account) -> Iterator[str]:
+    if cautions := task_cautions(account):
+        yield from cautions
+        return
+    seen = "Even a sum of updates" if account.allowance.is_masked else "An update"
+    yield (
+        f"{seen} without enough noise can reveal that a patient took part, and at worst parts of images. Only "
+        "differential privacy bounds this."
+    )
+
+
+def _risks_of_other_sites(account: Account) -> Iterator[str]:
+    plan = account.plan
+    sites = len(plan.training_sites)
+    if shared_noise.settings_of(plan):
+        yield (
+            f"Your site adds 1/{shared_noise.noise_parts(plan)} of the noise's variance. Your patients rely on the "
+            "other sites for the rest: check that they are real, independent hospitals."
+        )
+    elif account.allowance.is_masked and plan.rounds.quorum < sites:
+        yield (
+            f"The hub can read a sum of {summed_sites(plan.rounds.quorum, sites)}, so two sums can isolate your "
+            "update. rounds.quorum: 100% prevents this within a job."
+        )
+    if sites == 2:
+        yield "Only two sites train, so the other one can compute your updates."
+
+
+def _joined(parts: Sequence[str]) -> str:
+    return f"{', '.join(parts[:-1])} and {parts[-1]}" if len(parts) > 1 else "".join(parts)

@@ -1,0 +1,44 @@
+"""How an ε and a sum of sites are written, on every page that has them."""
+
+from __future__ import annotations
+
+from fedward_protocol.privacy.loss import DEFAULT_DELTA, MEANINGFUL_DELTA, MEANINGFUL_EPSILON, Loss
+
+WHOLE_SITE = "the whole data set"
+
+
+def shown(loss: Loss) -> str:
+    """Return ε, never without its δ."""
+    if loss.epsilon is None:
+        return f"an unknown ε, δ = {loss.delta:g}"
+    return f"ε {'≈' if loss.is_estimate else '='} {loss.epsilon:.3g}, δ = {loss.delta:g}"
+
+
+def change_of(loss: Loss) -> str:
+    """Return the ε between two versions of a patient."""
+    return f"{'more' if loss.of_change is None else f'{loss.of_change:.3g}'} for a changed diagnosis"
+
+
+def flaw_of(loss: Loss) -> str | None:
+    """Return why a loss is no guarantee; None if it is one."""
+    if loss.is_meaningful:
+        return None
+    if loss.epsilon is None:
+        return "its ε is not known here, and may be in the hundreds; a job can fix it with targetEpsilon"
+    if not loss.has_large_delta:
+        return f"ε is too large to protect anyone ({shown(loss)}; the limit is {MEANINGFUL_EPSILON:g})"
+    text = f"ε = {loss.epsilon:.3g} rests on δ = {loss.delta:g}, which is above {MEANINGFUL_DELTA:g}"
+    if loss.at_default_delta is not None:
+        text += f"; at δ = {DEFAULT_DELTA:g}, ε is {loss.at_default_delta:.3g}"
+    return text
+
+
+def collusion(sites: int) -> str:
+    """Return the condition under which the ε of shared noise holds."""
+    others = "one other site colludes" if sites == 1 else f"{sites} other sites collude"
+    return f"at most {others} with the hub"
+
+
+def summed_sites(quorum: int, sites: int) -> str:
+    """Return the fewest sites whose masked updates the hub can add up and read."""
+    return f"all {sites} sites" if quorum >= sites else f"as few as {quorum} of the {sites} sites"

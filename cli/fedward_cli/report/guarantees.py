@@ -1,0 +1,67 @@
+"""What report and model card say about privacy, by the same rules as a hospital's review."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_cli.results import Network, PrivacyLoss, Result, SiteResult
+from fedward_protocol.privacy.loss import Loss
+
+_NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
+_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
+"""`Network.patient_privacy`, which is all that the results of earlier releases have."""
+
+
+def guarantee(site: SiteResult, result: Result) -> str:
+    """Return the formal privacy guarantee of a site's updates."""
+    if not site.nbytes_up:
+        return "No update left this hospital."
+    of_patient, of_updates = _patient_loss(site, result.network or Network()), _update_loss(site)
+    if of_patient and of_patient.is_meaningful:
+        return f"Differential privacy of each training patient, {shown(of_patient)} ({change_of(of_patient)})."
+    if of_updates and of_updates.is_meaningful:
+        return f"Differential privacy of {WHOLE_SITE}, {shown(of_updates)}."
+    loss = of_patient or of_updates
+    return f"None: {flaw_of(loss)}." if loss else "None."
+
+
+def notes(result: Result) -> Iterator[str]:
+    """Yield what the sites' guarantees rest on, and what they leave out."""
+    network = result.network or Network()
+    if network.is_secure:
+        sites = sum(not site.is_external for site in result.sites)
+        summed = f"a sum of {summed_sites(network.quorum, sites)}" if network.quorum else "their sum"
+        yield f"The updates were masked: the hub could read only {summed}, which is no guarantee for a patient."
+    if network.patient_privacy:
+        colluding = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
+        yield f"A training patient's ε is that of this job's planned rounds{colluding}."
+    if network.has_initial_weights:
+        yield "The job started from supplied weights. No ε here covers what they had learnt, also of these patients."
+    yield "Without differential privacy, updates and weights can reveal who trained, and more."
+    scores = _loss(network.score_loss) if network.score_loss else None
+    if scores and scores.is_meaningful:
+        yield (
+            f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)}). "
+            "No ε covers the counts of cases, or settings that follow from the sites' statistics."
+        )
+    else:
+        yield "No ε covers the scores and counts, or settings that follow from the sites' statistics."
+
+
+def _patient_loss(site: SiteResult, network: Network) -> Loss | None:
+    if site.patient_loss:
+        return _loss(site.patient_loss)
+    settings = _SETTINGS.fullmatch(network.patient_privacy)
+    return Loss(float(settings[1]) if settings[1] else None, float(settings[2])) if settings else None
+
+
+def _update_loss(site: SiteResult) -> Loss | None:
+    if site.update_loss:
+        return _loss(site.update_loss)
+    return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None
+
+
+def _loss(record: PrivacyLoss) -> Loss:
+    return Loss(record.epsilon, record.delta, record.epsilon_of_change)

@@ -1,0 +1,35 @@
+"""The privacy losses that `result.json` records of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from fedward_cli.results import PrivacyLoss
+from fedward_cli.results.records import LARGEST
+from fedward_cli.results.rounds import Release
+from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.loss import Loss, held_out_loss, loss_of_updates, training_loss
+
+
+def of_patients(plan: Plan, training_patients: int) -> PrivacyLoss | None:
+    """Return a training patient's loss; None without noise, or if it is only the claim of the researcher's code."""
+    return _record(training_loss(plan, training_patients)) if plan.model.is_built_in else None
+
+
+def of_scores(plan: Plan) -> PrivacyLoss | None:
+    return _record(held_out_loss(plan))
+
+
+def of_updates(releases: Sequence[Release]) -> PrivacyLoss | None:
+    """Return the loss of a site's updates together; None unless its gateway gave a guarantee for each."""
+    return _record(loss_of_updates([(each.epsilon, each.delta) for each in releases]))
+
+
+def _finite(epsilon: float | None) -> float | None:
+    return epsilon if epsilon is not None and epsilon <= LARGEST else None
+
+
+def _record(loss: Loss | None) -> PrivacyLoss | None:
+    if loss is None:
+        return None
+    return PrivacyLoss(epsilon=_finite(loss.epsilon), delta=loss.delta, epsilon_of_change=_finite(loss.of_change))

@@ -1,0 +1,95 @@
+"""What protected the results of one job, according to its records in an audit log of any release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
+from fedward_protocol.privacy.loss import Loss, loss_of_updates
+from fedward_protocol.privacy.score_noise import NoisyScores
+
+Facts = Mapping[str, Any]
+
+
+@dataclass(slots=True)
+class Protection:
+    """Collects a job's records. A repeated transfer must be added only once.
+
+    Attributes:
+        terms: those of the last connection; empty in the logs of earlier releases.
+        filtered: the ε and δ that the gateway's filters gave each update; 0 without a guarantee.
+        reported: likewise of a patient in the job so far, as the trainer reported them.
+        unmasked: the updates that the hub could read.
+        colluding: the sites that shared noise allows for.
+        exact_scores: the sets of scores without noise.
+        noise: the guarantee of the others.
+    """
+
+    terms: Facts = field(default_factory=dict)
+    filtered: list[tuple[float, float]] = field(default_factory=list)
+    reported: list[tuple[float, float]] = field(default_factory=list)
+    rounds: set[int] = field(default_factory=set)
+    unmasked: int = 0
+    colluding: int = 0
+    exact_scores: int = 0
+    noise: NoisyScores | None = None
+
+    def add_update(self, facts: Facts) -> None:
+        self.filtered.append((facts.get("epsilon") or 0, facts.get("delta") or 0))
+        self.reported.append((facts.get("reported_epsilon") or 0, facts.get("reported_delta") or 0))
+        self.rounds.add(facts["round"])
+        self.unmasked += not facts.get("masked_with")
+        self.colluding = facts.get("colluding_sites", 0)
+
+    def add_scores(self, facts: Facts) -> None:
+        if "scores_epsilon" in facts:
+            self.noise = NoisyScores(facts["scores_epsilon"], facts["scores_delta"], validations=0)
+        else:
+            self.exact_scores += 1
+
+    @property
+    def patient_loss(self) -> Loss | None:
+        """The largest that the trainer reported; None unless it reported one with each update."""
+        if not self.reported or not all(epsilon for epsilon, _ in self.reported):
+            return None
+        epsilons, deltas = zip(*self.reported, strict=True)
+        return Loss(max(epsilons), max(deltas), self.terms.get("epsilon_of_change"))
+
+    def rows(self) -> Iterator[tuple[str, str]]:
+        if self.filtered:
+            yield "Updates", "; ".join(self._updates())
+            yield "Training patients", "; ".join(self._training()) or "no guarantee"
+        if self.exact_scores:
+            yield "Held-out patients", "no guarantee: scores left without noise"
+        elif self.noise:
+            loss = Loss(self.noise.epsilon, self.noise.delta, self.noise.epsilon_of_change)
+            yield "Held-out patients", _rated(loss, f"; {change_of(loss)}")
+        if initial := self.terms.get("initial"):
+            yield "First weights", f"supplied ({initial[:12]}); no ε covers what they had learnt"
+
+    def _updates(self) -> Iterator[str]:
+        allowed = f" of at most {self.terms['most_updates']}" if self.terms else ""
+        yield f"{len(self.filtered)}{allowed} left"
+        if self.unmasked:
+            yield "the hub could read them"
+        elif self.terms:
+            yield f"the hub could read only sums of {summed_sites(self.terms['quorum'], self.terms['sites'])}"
+        else:
+            yield "they were masked, with a quorum that was not recorded"
+
+    def _training(self) -> Iterator[str]:
+        if whole_site := loss_of_updates(self.filtered):
+            yield f"for {WHOLE_SITE}: {_rated(whole_site)}"
+        if loss := self.patient_loss:
+            condition = f", if {collusion(self.colluding)}" if self.colluding else ""
+            source = "the trainer" if self.terms.get("built_in", True) else "the foreign code"
+            yield f"as {source} reports: {_rated(loss, f'{condition}; {change_of(loss)}')}"
+            if len(self.reported) > len(self.rounds):
+                yield "rounds were repeated, so ε is larger; the table above includes them"
+
+
+def _rated(loss: Loss, details: str = "") -> str:
+    flaw = flaw_of(loss)
+    return f"no guarantee, because {flaw}" if flaw else shown(loss) + details

@@ -1,0 +1,52 @@
+"""What is left of a hospital's privacy budgets, and whether a job fits into them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_cli.privacy.account import Account
+from fedward_cli.study.subject import Subject
+from fedward_protocol.privacy.loss import MEANINGFUL_DELTA
+
+
+def remaining(subject: Subject) -> Iterator[str]:
+    """Yield what is left of each budget that the policy sets."""
+    if subject.policy is None:
+        return
+    privacy, spent = subject.policy.privacy, subject.spent
+    if privacy.budget:
+        yield _left("your budget", privacy.budget.epsilon, spent.updates if spent else 0, is_known=spent is not None)
+    if privacy.patient_budget:
+        total = privacy.patient_budget.epsilon
+        yield _left("your patients' budget", total, spent.patients if spent else 0, is_known=spent is not None)
+
+
+def _left(name: str, total: float, spent: float | None, *, is_known: bool) -> str:
+    if not is_known:
+        return f"{name} is {total:g}, and what is left of it is not known"
+    left = 0 if spent is None else max(total - spent, 0)  # updates without a guarantee have spent all
+    return f"{left:.3g} of {name} of {total:g} is left"
+
+
+def problems(subject: Subject, account: Account) -> Iterator[str]:
+    """Yield why a budget would stop the job, or is itself no guarantee."""
+    privacy, spent = account.privacy, subject.spent
+    for budget in (privacy.budget, privacy.patient_budget):
+        if budget and budget.delta > MEANINGFUL_DELTA:
+            yield f"Your budget allows δ = {budget.delta:g}. Above {MEANINGFUL_DELTA:g}, its ε is no guarantee."
+    if privacy.budget and account.sends_updates:
+        earlier = spent.updates if spent else 0
+        if account.whole_site is None or earlier is None:
+            yield "Your budget lets no update leave, because this job or an earlier one has no guarantee."
+        elif (account.whole_site.epsilon or 0) + earlier > privacy.budget.epsilon:
+            yield "Your budget may be spent before the last round; your site then stops."
+    losses = [each for each in (account.training, account.held_out) if each]
+    if privacy.patient_budget and losses:
+        earlier = spent.patients if spent else 0
+        limit = privacy.patient_budget
+        if earlier is None:
+            yield "Your budget for patients lets nothing leave, because an earlier job had no guarantee."
+        elif any((each.epsilon or 0) + earlier > limit.epsilon or each.delta > limit.delta for each in losses):
+            yield "Your budget for patients will be spent before the last round; your site then stops."
+        elif any(each.epsilon is None for each in losses):
+            yield "Your budget for patients may be spent before the last round; your site then stops."

@@ -1,0 +1,28 @@
+"""The terms under which a job's results leave, for the audit log, which does not contain the plan."""
+
+from __future__ import annotations
+
+from pydantic import JsonValue
+
+from fedward_node.gateway.accounting import DEFAULT_DELTA
+from fedward_node.gateway.quota import most_updates, most_validations
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
+from fedward_protocol.privacy.loss import training_loss
+
+
+def terms_of(token: JobToken, plan: Plan) -> dict[str, JsonValue]:
+    """Return what `fedward audit export` needs beyond the records of updates and scores."""
+    trains = not plan.is_external(token.site)
+    loss = training_loss(plan) if trains else None
+    return {
+        "built_in": plan.model.is_built_in,
+        "most_updates": most_updates(plan) if trains and plan.rounds.count else 0,
+        "most_validations": most_validations(plan) if trains else 0,
+        "sites": len(plan.training_sites),
+        "quorum": plan.rounds.quorum,
+        "initial": plan.model.initial,
+        "min_cases": token.min_cases,
+        "epsilon_of_change": loss.of_change if loss else None,
+        "spent_delta": token.budget.delta if token.budget else DEFAULT_DELTA,
+    }

@@ -1,0 +1,124 @@
+"""The privacy loss of a whole job, and whether it protects anyone."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from importlib.util import find_spec
+
+from fedward_protocol.plan import DifferentialPrivacy, Plan
+from fedward_protocol.privacy.gaussian import gaussian_epsilon, gaussian_mu
+from fedward_protocol.privacy.sampled import Sampling
+from fedward_protocol.privacy.score_noise import noisy_scores
+from fedward_protocol.privacy.shared_noise import job_epsilon, job_mu
+
+MEANINGFUL_EPSILON = 10.0
+"""A larger ε protects nobody: e^10 = 22,026 is the factor by which an attacker's odds on a patient may change."""
+
+DEFAULT_DELTA = 1e-5
+"""Below 1 / number of patients for any hospital's data set."""
+
+MEANINGFUL_DELTA = 1e-4
+"""δ is about the probability that ε does not hold. With a large one, any noise has a small ε."""
+
+_LARGEST_EPSILON = 1e9
+"""Beyond it, the search for a μ would be slow, and nothing is protected anyway."""
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """An (ε, δ) of differential privacy. An ε of None is not known.
+
+    Attributes:
+        epsilon: of the planned rounds.
+        delta: of all these ε but the last.
+        of_change: the ε between two versions of a patient, such as two diagnoses.
+        of_repeats: the ε of all the updates that the gateway lets leave.
+        at_default_delta: the ε at `DEFAULT_DELTA`; known only where `delta` is too large.
+        is_estimate: it follows from an estimated number of patients.
+    """
+
+    epsilon: float | None
+    delta: float
+    of_change: float | None = None
+    of_repeats: float | None = None
+    at_default_delta: float | None = None
+    is_estimate: bool = False
+
+    @property
+    def has_large_delta(self) -> bool:
+        return self.delta > MEANINGFUL_DELTA
+
+    @property
+    def is_meaningful(self) -> bool:
+        """Whether it is known, and small enough to be called a protection."""
+        return self.epsilon is not None and self.epsilon <= MEANINGFUL_EPSILON and not self.has_large_delta
+
+
+def gaussian_loss(mu: float, delta: float, *, mu_of_change: float, repeats: float = 1.0) -> Loss:
+    """Return the loss of Gaussian releases, of which up to `repeats` times the planned number can leave."""
+    return Loss(
+        gaussian_epsilon(mu, delta),
+        delta,
+        of_change=gaussian_epsilon(mu_of_change, delta),
+        of_repeats=gaussian_epsilon(mu * math.sqrt(repeats), delta),
+        at_default_delta=gaussian_epsilon(mu, DEFAULT_DELTA) if delta > MEANINGFUL_DELTA else None,
+    )
+
+
+def training_loss(plan: Plan, patients: int | None = None, repeats: float = 1.0) -> Loss | None:
+    """Return a training patient's loss through a job's updates; None if they get no noise for each patient.
+
+    Args:
+        plan: the job.
+        patients: who train at the site. Without them, and without dp-accounting, only a `targetEpsilon` is known of a
+            task that samples patients.
+        repeats: the most updates over the planned ones.
+    """
+    private, task = plan.training.differential_privacy, plan.model.built_in_task
+    if private is None or not plan.rounds.count:
+        return None
+    if task is not None and task.shares_noise:
+        mu = job_mu(plan)
+        return gaussian_loss(mu, private.delta, mu_of_change=2 * mu, repeats=repeats)
+    if task is None or not patients or find_spec("dp_accounting") is None:
+        return Loss(job_epsilon(plan), private.delta)
+    return _sampled_loss(Sampling.of(plan, patients), private, repeats)
+
+
+def held_out_loss(plan: Plan) -> Loss | None:
+    """Return a validation or test patient's loss through a job's scores; None if they leave without noise."""
+    noise = noisy_scores(plan)
+    return Loss(noise.epsilon, noise.delta, noise.epsilon_of_change, noise.epsilon) if noise else None
+
+
+def loss_of_updates(releases: Sequence[tuple[float, float]]) -> Loss | None:
+    """Return the loss of updates together, given the ε and δ that a gateway stated for each; None if one has none."""
+    if not releases or not all(epsilon > 0 and delta < 1 for epsilon, delta in releases):
+        return None
+    largest_delta = max(delta for _, delta in releases)
+    pure = squares = 0.0
+    for (epsilon, delta), count in Counter(releases).items():
+        if delta and epsilon < _LARGEST_EPSILON:
+            squares += count * gaussian_mu(epsilon, delta) ** 2
+        else:
+            pure += count * epsilon
+    return Loss(pure + gaussian_epsilon(math.sqrt(squares), largest_delta), largest_delta)
+
+
+@cache
+def _sampled_loss(sampling: Sampling, private: DifferentialPrivacy, repeats: float) -> Loss:
+    multiplier, delta = sampling.noise_multiplier(private), private.delta
+    epsilon = private.target_epsilon or sampling.epsilon(multiplier, delta)
+    repeated = Sampling(sampling.rate, math.ceil(repeats * sampling.steps))
+    return Loss(
+        epsilon,
+        delta,
+        of_change=sampling.epsilon(multiplier, delta, is_changed=True),
+        of_repeats=repeated.epsilon(multiplier, delta) if repeats > 1 else epsilon,
+        at_default_delta=sampling.epsilon(multiplier, DEFAULT_DELTA) if delta > MEANINGFUL_DELTA else None,
+        is_estimate=private.target_epsilon is None,
+    )
