@@ -13,7 +13,8 @@ from typing import Any, Generic, TypeVar
 from fedward.job_file import Job
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.enrolment import Candidate, Enrolment
-from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.datasets.opt_out_matching import match_lines
+from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, read_opt_outs
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -22,7 +23,6 @@ T = TypeVar("T")
 _MOST_NAMED_CASES = 100_000
 """With more cases than this, the cohort holds only the patients."""
 _END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
-_SHORT_NUMBER = re.compile(r"\d{1,4}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +83,8 @@ def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
     ranked = _ranked_parts(set(patients), job)
     if job.data is None or len(job.folders) > 1:
         # A baseline on the pooled data of several sites has no cohort of its own.
-        lists = [read_opt_outs(folder) for folder in job.folders]
-        return ["unused" if any(each.include(patient) for each in lists) else ranked[patient] for patient in patients]
+        excluded = {patient for folder in job.folders for patient in _excluded(cases, patients, folder)}
+        return ["unused" if patient in excluded else ranked[patient] for patient in patients]
     data = job.data if len(cases) <= _MOST_NAMED_CASES else None
     candidates = [
         _candidate(_files_of(case, data) if data else [], patient, ranked[patient], job.data)
@@ -101,6 +101,13 @@ def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
         )
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     return [placed[candidate] for candidate in candidates]
+
+
+def _excluded(cases: list[T], patients: list[str], folder: Path) -> frozenset[str]:
+    """Return the patients that the opt-outs of one folder keep out."""
+    pairs = zip(cases, patients, strict=True)
+    named = (_candidate(_files_of(case, folder), patient, "unused", folder).named(folder) for case, patient in pairs)
+    return match_lines(read_opt_outs(folder).lines, named).excluded
 
 
 @functools.cache
@@ -142,9 +149,9 @@ def _candidate(files: list[Path], patient: str, part: Part, data: Path) -> Candi
     # Only the program can read its files, so size and time stand for their content.
     versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
     label = f"{name} {versions[1:]}" if versions[1:] else ""
-    return Candidate(
-        name, patient, part, image=f"{name} {versions[:1]}", label=label, aliases=tuple(_names_in(relative))
-    )
+    aliases = tuple(_names_in(relative))
+    image = f"{name} {versions[:1]}"
+    return Candidate(name, patient, part, image=image, label=label, aliases=aliases, files=tuple(files))
 
 
 def _names_in(path: Path) -> Iterator[str]:
@@ -155,4 +162,4 @@ def _names_in(path: Path) -> Iterator[str]:
     """
     for part in path.parts:
         names = (part[: end.start()] for end in _END_OF_NAME.finditer(part))
-        yield from (name for name in names if name and not _SHORT_NUMBER.fullmatch(name))
+        yield from (name for name in names if name and not SHORT_NUMBER.fullmatch(name))

@@ -35,6 +35,7 @@ CHECKED: Sequence[Kind] = (
 )
 
 _BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure")
+_ONLY_WARNINGS = ("Degraded", "OptOutsMatched")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
 
 
@@ -103,7 +104,7 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:
             continue
-        is_error = each["status"] != "Unknown" and each["type"] != "Degraded"
+        is_error = each["status"] != "Unknown" and each["type"] not in _ONLY_WARNINGS
         message = each.get("message") or f"{each['type']} is {each['status']}"
         yield ObjectProblem(Level.ERROR if is_error else Level.WARNING, subject, each["reason"], message, command)
     for site in sites:

@@ -79,6 +79,7 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "inspection": found.inspection.model_dump(mode="json", exclude_none=True),
         "statistics": found.statistics.model_dump(mode="json", by_alias=True) if found.statistics else None,
         "account": asdict(found.account) if found.account else None,
+        "optedOut": found.opted_out,
         "problems": list(map(asdict, found.problems)),
         "warnings": list(map(asdict, found.notices)),
     }

@@ -21,7 +21,7 @@ from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.label_table import has_table
-from fedward_imaging.datasets.members import check_members, only_read
+from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.split_files import follow_split_json
@@ -108,8 +108,9 @@ def split_dataset(
         classes, notices = _classes(source, folder, layout)
         if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
+        enrolment = Enrolment(source, has_test=False, is_external=False)
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
-        checked = check_members(folder, data, Enrolment(source, has_test=False, is_external=False), read)
+        checked = check_members(folder, data, enrolment, read)
         cases = _used_cases(source, folder, checked, data)
         original = read_source(source, folder, layout, classes)
     except RefusedError as refused:
@@ -130,6 +131,7 @@ def split_dataset(
             parts[name] = Part(out / name, names, len({case.patient for case in group}))
         for name in parts:
             Path(staging, name).rename(out / name)
+    notices += opt_out_notices(folder, data, enrolment.matches)
     notices += notices_of(folder, checked, data)
     if classes:
         notices += classes.notices(groups)

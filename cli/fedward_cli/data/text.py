@@ -43,6 +43,8 @@ def survey_text(title: str, found: Survey) -> str:
         sides = Counter(side for _, side in found.sides)
         counts = f"{found.inspection.cases} found, {found.inspection.complete} usable"
         lines.append(_row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation"))
+    if found.opted_out is not None:
+        lines.append(_row("opt-outs", f"{_counted(found.opted_out, 'patient')} left out"))
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
         lines.append(_row("patients", f"{found.statistics.patients}{source}"))

@@ -17,7 +17,7 @@ from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
-from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
@@ -77,6 +77,8 @@ def caveats(job: JobFile) -> Iterator[str]:
     if job.site_data:
         findings = job.site_data.unsolved(job.job.spec.training, job.job.spec.data.modalities)
         yield from (f"warning: {finding}" for finding in findings)
+    else:
+        yield from (f"warning: {finding}" for finding in opt_out_findings(job))
     yield from (f"warning: {each}" for each in job.cautions())
     if warning := direction_warning(evaluation_of(job.job.spec), job.job.spec.data.regions):
         yield f"warning: {warning}"

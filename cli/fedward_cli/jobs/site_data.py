@@ -4,14 +4,20 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fedward_cli.errors import visible
+from fedward_cli.errors import InputError, visible
 from fedward_cli.jobs.findings import Finding, SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import cores
 from fedward_cli.results import DataWarning
+from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_out_matching import Doubt, match_lines
+from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_outs
 from fedward_protocol.reasons import RefusedError, describe
 
 if TYPE_CHECKING:
@@ -57,6 +63,42 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)
         found.findings.append(Finding(warning))
     return found
+
+
+def opt_out_findings(job: JobFile) -> Iterator[Finding]:
+    """Yield what is wrong with the opt-outs of each site, without reading a scan."""
+    for site in job.policies:
+        try:
+            folder = job.data_folder(site)
+            if read_opt_outs(folder).lines:
+                yield from _findings(site, _opt_out_notices(folder, job.job.spec), "affected")
+        except UnreadableOptOutsError as error:
+            yield Finding(DataWarning(code=error.reason, sites=(site,), message=error.detail))
+        except (InputError, RefusedError):
+            continue  # the run reports that it finds no cases
+
+
+def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
+    from fedward_imaging.datasets.cases import Notice
+    from fedward_imaging.datasets.files import walk
+    from fedward_imaging.datasets.members import match_opt_outs, opt_out_notices
+    from fedward_imaging.survey.site import find_folder
+
+    if spec.model.bundle:
+        message = "a MONAI bundle reads the folder by itself, so the patients who have opted out are NOT left out"
+        return [Notice(NoticeCode.OPT_OUT_UNKNOWN, 1, message, "Move their files out of the data set.")]
+    if spec.model.script is None:
+        folder = find_folder(root, spec.data.format, spec.data.wanted_classes, any_task=False)
+        return opt_out_notices(folder, spec.data, match_opt_outs(folder, spec.data))
+    # Only the program knows its cases and patients, so each file stands for one.
+    paths = [path.relative_to(root).as_posix() for path in walk(root)[0]]
+    matches = match_lines(read_opt_outs(root).lines, (Named([path], [path], [path]) for path in paths))
+    remedy = "The line counts only if the program gives a patient that name in federation.split()."
+    return [
+        Notice(NoticeCode.OPT_OUT_UNKNOWN, len(each.lines), f"{each.places}: no file or folder has that name", remedy)
+        for each in matches.objections()
+        if each.doubt is Doubt.NOBODY
+    ]
 
 
 def _findings(site: str, notices: list[Notice], effect: str) -> Iterator[Finding]:

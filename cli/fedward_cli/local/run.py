@@ -23,7 +23,7 @@ from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_warning
 from fedward_cli.jobs.plan import learning_warnings
-from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
 from fedward_cli.local.continuation import consequences, continue_run
@@ -118,6 +118,9 @@ def run_local(
             is_reviewed = before is not None and (folder.out / WARNINGS).exists()
             if attempt.plan.model.is_built_in and not is_reviewed:
                 _review_data(folder, job, attempt.plan, view.say)
+            elif not attempt.plan.model.is_built_in:
+                for finding in opt_out_findings(job):
+                    view.say(f"warning: {finding}")
             for warning in job.cautions(attempt.plan):
                 view.say(f"warning: {warning}")
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))

@@ -30,7 +30,7 @@ _CHANGES = {
     "missing": "cases missing",
     "changed_scans": "cases with changed scans",
     "changed_labels": "cases with changed labels",
-    "unknown_opt_outs": "opt-outs that name nobody",
+    "unknown_opt_outs": "opt-outs that name nobody or are unclear",
 }
 
 

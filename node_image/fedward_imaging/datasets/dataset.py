@@ -29,7 +29,7 @@ from fedward_imaging.datasets.cases import (
 from fedward_imaging.datasets.checks import check, with_common_dimensions
 from fedward_imaging.datasets.classified import find_any
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
-from fedward_imaging.datasets.members import check_members, only_read, place_members
+from fedward_imaging.datasets.members import check_members, only_read, place_members, without_opt_outs
 from fedward_imaging.datasets.names import plain_channel
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.patients import case_patients, patients_of
@@ -194,6 +194,7 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
                 return Inspection(cases=len(files), complete=len(files), problems=_problems([], unopened))
             folder = find_any(root, layout)
             divide(root, folder.cases, Data(dataset="inspected"), 0)  # refuses a split.json that cannot be followed
+            folder = without_opt_outs(folder, Data(dataset="inspected"))
             folder = replace(folder, cases=tuple(case for case in folder.cases if not folder.is_unclassified(case)))
             found = with_common_dimensions(check(folder, folder.channels, lambda _, __: None))
     except RefusedError as refused:

@@ -7,10 +7,12 @@ from dataclasses import replace
 from itertools import compress
 from typing import Any, cast
 
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.patients import case_patients
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.enrolment import Candidate, Enrolment
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_out_matching import Doubt, Matches
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -25,10 +27,11 @@ def check_members(
     Raises:
         RefusedError: DATASET_EMPTY if no case is wanted.
     """
-    patients = case_patients(folder, data)
-    candidates = [_candidate(case, patient) for case, patient in zip(folder.cases, patients, strict=True)]
-    wanted = enrolment.wanted(candidates)
+    wanted = enrolment.wanted(_candidates(folder, data))
     if not any(wanted):
+        unclear = next((each for each in enrolment.matches.objections() if each.held), None)
+        if unclear:
+            raise RefusedError(Reason.DATASET_EMPTY, f"no case can be used because of {unclear.message}")
         detail = (
             f"none of {len(wanted)} cases can be used: their patients have opted out, or they were added or renamed "
             "after the job began; restore the data, or start a new job"
@@ -42,6 +45,36 @@ def check_members(
         next(checked) if is_wanted else Checked(case, problem=_NOT_READ)
         for case, is_wanted in zip(folder.cases, wanted, strict=True)
     ]
+
+
+def match_opt_outs(folder: Folder, data: Data) -> Matches:
+    """Find whom a data set's opt-outs mean, without reading a scan.
+
+    Raises:
+        UnreadableOptOutsError: a file may be a list, and cannot be read as one.
+    """
+    assert folder.root is not None
+    enrolment = Enrolment(folder.root, has_test=False, is_external=False)
+    enrolment.wanted(_candidates(folder, data))
+    return enrolment.matches
+
+
+def without_opt_outs(folder: Folder, data: Data) -> Folder:
+    """Return a data set without the patients who have opted out or are held back."""
+    excluded = match_opt_outs(folder, data).excluded
+    allowed = [patient not in excluded for patient in case_patients(folder, data)]
+    return replace(folder, cases=tuple(compress(folder.cases, allowed)))
+
+
+def opt_out_notices(folder: Folder, data: Data, matches: Matches) -> list[Notice]:
+    """Warn about the lines that do not name exactly one patient. A notice counts lines, and names the held cases."""
+    notices = []
+    for each in matches.objections():
+        pairs = zip(folder.cases, case_patients(folder, data), strict=True)
+        held = tuple(case.name for case, patient in pairs if patient in each.held)
+        code = NoticeCode.OPT_OUT_UNKNOWN if each.doubt is Doubt.NOBODY else NoticeCode.OPT_OUT_UNCLEAR
+        notices.append(Notice(code, len(each.lines), each.message, each.remedy, held))
+    return notices
 
 
 def only_read(checked: Sequence[Checked[T]]) -> list[Checked[T]]:
@@ -66,6 +99,9 @@ def place_members(
     return ["" if part == "unused" else part for part in enrolment.place(candidates)]
 
 
+def _candidates(folder: Folder, data: Data) -> list[Candidate]:
+    return [_candidate(case, patient) for case, patient in zip(folder.cases, case_patients(folder, data), strict=True)]
+
+
 def _candidate(case: Case, patient: str) -> Candidate:
-    aliases = (case.patient or "", *case.aliases, *(path.name for path in case.files))
-    return Candidate(case.name, patient, "unused", aliases=aliases)
+    return Candidate(case.name, patient, "unused", aliases=(case.patient or "", *case.aliases), files=case.files)

@@ -18,7 +18,7 @@ from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.classified import find_any, find_classified
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
-from fedward_imaging.datasets.members import check_members, only_read
+from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.notices import Notice, notices_of
 from fedward_imaging.survey.classes import class_notices, classes_beside_masks, count_classes, shareable_targets
 from fedward_imaging.survey.measurements import Measurement, measure
@@ -29,6 +29,7 @@ from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
@@ -62,6 +63,7 @@ class Survey:
         patients: of the usable cases.
         small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
         account: how its files and columns were understood.
+        opted_out: patients who are left out because of the opt-outs; None without a list.
     """
 
     inspection: Inspection
@@ -72,6 +74,7 @@ class Survey:
     patients: int = 0
     small_groups: tuple[str, ...] = ()
     account: Account | None = None
+    opted_out: int | None = None
 
 
 def survey(
@@ -109,6 +112,7 @@ def survey(
     layout = layout if data.format == "auto" else data.format
     if layout == "files":
         files, unopened = walk(root)
+        read_opt_outs(root)  # refuses a list that cannot be read, as the trainer does
         problems = problems_of([], unopened)
         return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
     folder = find_folder(root, layout, targets, any_task=any_task)
@@ -161,7 +165,9 @@ def survey(
     patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
     small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
     account = account_of(folder, data)
-    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups, account)
+    notices = [*opt_out_notices(folder, data, enrolment.matches), *notices]
+    opted_out = len(enrolment.matches.excluded) if enrolment.matches.verdicts else None
+    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups, account, opted_out)
 
 
 def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bool) -> Folder:

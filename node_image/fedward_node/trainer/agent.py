@@ -364,7 +364,7 @@ class Agent:
             self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
         self._report(task.round, "evaluate" if task.evaluates else "train")
-        if self._cohort is not None and self._cohort.has_new_opt_outs():
+        if self._cohort is not None and await self._cohort.has_new_opt_outs():
             _log.info("the opt-outs have changed, so the program reads the data again")
             await self._program.close(finished=False)
         result = await self._program.run(task, report)

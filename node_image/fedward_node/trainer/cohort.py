@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import secrets
+import time
 from pathlib import Path
 
 import grpc
@@ -16,6 +18,9 @@ from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
+
+_SHARE_OF_SEARCHING = 0.02
+"""Of the time. Only the top folder and the known lists are read before every task, as a large tree takes seconds."""
 
 _log = logging.getLogger(__name__)
 
@@ -37,6 +42,7 @@ class CohortKeeper:
         self._site_key = job_token.with_name(KEY_FILE)
         self._is_durable = self._site_key.exists()
         self._opt_outs = OptOuts()
+        self._next_search = 0.0
         self._reported = b""
 
     async def fetch(self, token: bytes) -> None:
@@ -46,7 +52,7 @@ class CohortKeeper:
             RefusedError: the cohort was fixed with another key, or the opt-outs cannot be read.
         """
         folder = self._folder
-        self._opt_outs = read_opt_outs(self._data)
+        self._opt_outs = await asyncio.to_thread(self._read_opt_outs)
         write_file(folder.data, os.fsencode(self._data.resolve()))
         folder.found.unlink(missing_ok=True)
         cohort = await self._read_from_gateway(token) if self._is_durable else None
@@ -74,16 +80,24 @@ class CohortKeeper:
         write_file(self._folder.fixed, found)
         self._reported = found
 
-    def has_new_opt_outs(self) -> bool:
+    async def has_new_opt_outs(self) -> bool:
         """Return whether the program has to read the data again.
 
         Raises:
             RefusedError: the opt-outs cannot be read.
         """
-        before, self._opt_outs = self._opt_outs, read_opt_outs(self._data)
+        before, self._opt_outs = self._opt_outs, await asyncio.to_thread(self._read_opt_outs)
         if self._opt_outs.lines and not self._reported:
             _log.warning("the data set lists opt-outs, but this program does not use federation.split()")
-        return bool(self._reported) and self._opt_outs != before
+        return bool(self._reported) and self._opt_outs.lines != before.lines
+
+    def _read_opt_outs(self) -> OptOuts:
+        started = time.monotonic()
+        if started < self._next_search:
+            return read_opt_outs(self._data, known=self._opt_outs.files)
+        found = read_opt_outs(self._data)
+        self._next_search = started + (time.monotonic() - started) / _SHARE_OF_SEARCHING
+        return found
 
     async def _read_from_gateway(self, token: bytes) -> Cohort | None:
         try:

@@ -4,35 +4,82 @@ from __future__ import annotations
 
 import os
 from collections import Counter
+from dataclasses import replace
 from pathlib import Path
 
+from fedward_imaging.datasets.classified import find_any
 from fedward_imaging.datasets.dataset import inspect
+from fedward_imaging.datasets.members import match_opt_outs
 from fedward_imaging.survey import survey
-from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, Inspection, Report
+from fedward_protocol.datasets.inspection import (
+    LONGEST_OPT_OUT_MESSAGE,
+    MIN_CASES_VARIABLE,
+    PARTS_VARIABLE,
+    Inspection,
+    Obstacle,
+    OptOutCheck,
+    Report,
+)
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.opt_out_matching import Doubt
+from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_outs
+from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+
+_OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
+"""They are no part of the report's warnings, which a policy can share with the hub."""
 
 
 def write_report(data: Path, layout: str, out: Path) -> Inspection:
     """Inspect a data set, and write as much of the report as the environment requests."""
-    if MIN_CASES_VARIABLE not in os.environ or layout == "files":
-        return _write_counts(data, layout, out)
-    try:
-        found = survey(data, layout=layout, min_cases=max(int(os.environ[MIN_CASES_VARIABLE]), 1), any_task=True)
-    except RefusedError:
-        return _write_counts(data, layout, out)  # with the obstacle
-    warnings: Counter[str] = Counter()
-    for notice in found.notices:
-        warnings[notice.code] += notice.count
+    if MIN_CASES_VARIABLE not in os.environ:
+        found = inspect(data, layout)
+        out.write_text(found.write())
+        return found
     folder = os.environ.get(PARTS_VARIABLE, "")
-    statistics = found.statistics if folder else None
-    first, *others = Report(found.inspection, warnings, statistics, found.patients, found.small_groups).parts()
+    try:
+        opt_outs = _check_opt_outs(data, layout)
+    except UnreadableOptOutsError as refused:
+        report = Report(Inspection(obstacle=Obstacle.DATASET_UNREADABLE), opt_outs=OptOutCheck(message=refused.detail))
+    else:
+        report = replace(_survey(data, layout, with_statistics=bool(folder)), opt_outs=opt_outs)
+    first, *others = report.parts()
     out.write_text(first)
     for number, part in enumerate(others, 1):
         Path(folder, str(number)).write_text(part)
-    return found.inspection
+    return report.inspection
 
 
-def _write_counts(data: Path, layout: str, out: Path) -> Inspection:
-    found = inspect(data, layout)
-    out.write_text(found.write())
-    return found
+def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
+    if layout == "files":
+        return Report(inspect(data, layout))
+    try:
+        found = survey(data, layout=layout, min_cases=max(int(os.environ[MIN_CASES_VARIABLE]), 1), any_task=True)
+    except RefusedError:
+        return Report(inspect(data, layout))  # with the obstacle
+    warnings: Counter[str] = Counter()
+    for notice in found.notices:
+        if notice.code not in _OF_OPT_OUTS:
+            warnings[notice.code] += notice.count
+    statistics = found.statistics if with_statistics else None
+    return Report(found.inspection, warnings, statistics, found.patients, found.small_groups)
+
+
+def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
+    """Compare the opt-outs with the cases, unless only a researcher's program can find those."""
+    if not os.access(data, os.R_OK | os.X_OK):
+        return OptOutCheck()  # the inspection reports that obstacle
+    lines = sum(not line.is_header for line in read_opt_outs(data).lines)
+    if not lines:
+        return OptOutCheck(lines=0, patients=0)
+    if layout == "files":
+        return OptOutCheck(lines=lines)
+    try:
+        matches = match_opt_outs(find_any(data, layout), Data(dataset="inspected"))
+    except RefusedError:
+        return OptOutCheck(lines=lines)
+    doubts = [each.doubt for each in matches.verdicts if each.doubt]
+    unknown = doubts.count(Doubt.NOBODY)
+    message = "; ".join(each.message for each in matches.objections())[:LONGEST_OPT_OUT_MESSAGE]
+    patients = len(matches.excluded)
+    return OptOutCheck(lines=lines, patients=patients, unknown=unknown, unclear=len(doubts) - unknown, message=message)

@@ -26,7 +26,7 @@ from fedward_operator.api.common import (
 )
 from fedward_operator.api.job import ConfigMapName, Toleration
 from fedward_operator.api.site import Warnings
-from fedward_protocol.datasets.inspection import Count, Problem
+from fedward_protocol.datasets.inspection import Count, OptOutCheck, Problem
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.job_token import Bandwidth, EvaluationLimits, Export, PatientBudget
 from fedward_protocol.plan import Filter, Name, SharedNoise
@@ -381,6 +381,7 @@ class InspectedDataset(Resource):
     small_groups: tuple[CamelCase, ...] | None = Field(
         None, max_length=64, description="Warnings and problems that too few patients have or lack to be shared"
     )
+    opt_outs: OptOutCheck | None = Field(None, description="How the opt-outs fit the cases; never shared")
     shared: SharedDataset | None = Field(None, description="Exactly what the hub receives; nothing if left out")
     inspected_at: Timestamp | None = Field(None, description="Time of the last inspection")
     reason: CamelCase | None = Field(None, description="Why there is no current result")

@@ -162,6 +162,8 @@ def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: Obser
 
 def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDataset:
     found = report.inspection
+    if report.opt_outs and report.opt_outs.lines is None and report.opt_outs.message:
+        return _failed(before, Problem("OptOutsUnreadable", report.opt_outs.message), at)
     if found.obstacle is not None:
         return _failed(before, Problem(found.obstacle, found.summary()), at)
     return InspectedDataset(
@@ -174,6 +176,7 @@ def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDat
         problems=found.problems or None,
         warnings=dict(report.warnings) or None,
         small_groups=report.small_groups or None,
+        opt_outs=report.opt_outs,
         shared=SharedDataset(name=before.name, statistics=report.statistics) if report.statistics else None,
         inspected_at=at,
     )
@@ -224,6 +227,27 @@ def datasets_condition(results: Sequence[InspectedDataset], datasets: Sequence[D
     if waiting := [each.name for each in results if each.cases is None]:
         return Finding("DatasetsValid", None, "Inspecting", ", ".join(waiting))
     return Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", "; ".join(warnings))
+
+
+def opt_outs_condition(results: Sequence[InspectedDataset]) -> Finding:
+    """Return whether each line of the opt-outs named exactly one patient when its dataset was last inspected."""
+    texts = []
+    for each in results:
+        check = each.opt_outs
+        if check is None or check.patients is None:
+            texts.append(f"{each.name}: not checked")
+        else:
+            counts = f"{check.lines} lines, {check.patients} patients left out" if check.lines else "no opt-outs"
+            texts.append(f"{each.name} at {each.inspected_at}: {check.message or counts}")
+    message = "; ".join(texts)
+    checks = [each.opt_outs for each in results if each.opt_outs and each.opt_outs.patients is not None]
+    if any(check.unclear for check in checks):
+        return Finding("OptOutsMatched", False, "OptOutUnclear", message)
+    if any(check.unknown for check in checks):
+        return Finding("OptOutsMatched", False, "OptOutUnknown", message)
+    if len(checks) < len(results):
+        return Finding("OptOutsMatched", None, "OptOutsNotChecked", message)
+    return Finding("OptOutsMatched", True, "EveryLineFits", message)
 
 
 def last_results(policy: PolicyView) -> dict[str, InspectedDataset]:
@@ -310,6 +334,7 @@ class PolicyReconciler:
                 results = _with_shared(spec, results)
                 outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
                 findings = [Finding("Ready", True, "PolicyValid", outdated), datasets_condition(results, spec.datasets)]
+                findings.append(opt_outs_condition(results))
         findings.append(self._connection())
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}

@@ -65,10 +65,10 @@ class Changes:
 
     Attributes:
         waiting: new cases, which only a later job uses.
-        missing: members that are gone or unusable.
+        missing: members that are gone, unusable, or held back by an unclear opt-out.
         changed_scans: members with other images than at the start.
         changed_labels: likewise.
-        unknown_opt_outs: lines of the opt-out file that name no patient and no case.
+        unknown_opt_outs: lines of the opt-outs that do not name exactly one patient.
     """
 
     waiting: Count = 0
@@ -128,7 +128,7 @@ class Cohort:
             "cases of the cohort are missing or unusable": self.changes.missing,
             "cases have other scans than at the job's start": self.changes.changed_scans,
             "cases have other labels than at the job's start": self.changes.changed_labels,
-            "lines of the opt-out file name no patient or case; check their spelling": self.changes.unknown_opt_outs,
+            "lines of the opt-outs do not name exactly one patient; correct them": self.changes.unknown_opt_outs,
         }
         yield from (f"{count} {text}" for text, count in counts.items() if count)
 

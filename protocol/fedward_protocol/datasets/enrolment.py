@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_protocol.datasets.cohort import USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
+from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.opt_out_matching import Matches, Verdict, match_lines
 from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.files import write_file
 
@@ -66,6 +68,7 @@ class Candidate:
         image: changes when its scans change; empty if that cannot be known.
         label: likewise.
         aliases: other names by which an opt-out can mean it.
+        files: likewise.
     """
 
     name: str
@@ -75,10 +78,12 @@ class Candidate:
     image: str = ""
     label: str = ""
     aliases: tuple[str, ...] = ()
+    files: tuple[Path, ...] = ()
 
-    @property
-    def names(self) -> tuple[str, ...]:
-        return (self.name, self.patient, *self.aliases)
+    def named(self, root: Path) -> Named:
+        """Return its names in the data set with this folder."""
+        files = [Path(os.path.relpath(path, root)).as_posix() for path in self.files]
+        return Named([self.name, *filter(None, self.aliases)], [self.patient], files)
 
 
 class Enrolment:
@@ -89,28 +94,37 @@ class Enrolment:
         has_test: the job reserves test patients.
         is_external: the site only tests.
 
+    Attributes:
+        matches: whom the opt-outs mean among the cases that were last given.
+
     Raises:
-        RefusedError: the opt-outs cannot be read.
+        UnreadableOptOutsError: the opt-outs cannot be read.
     """
 
     def __init__(self, root: Path, *, has_test: bool, is_external: bool) -> None:
         self._has_test = has_test
         self._is_external = is_external
+        self._root = root
         self._opt_outs = read_opt_outs(root)
+        self.matches = Matches()
         self._folder = CohortFolder.of_dataset(root)
         self._key = self._folder.key.read_bytes() if self._folder else b""
         self._draft: list[Member] = []  # a program may divide several lists before its cohort is fixed
 
     def wanted(self, candidates: Sequence[Candidate]) -> list[bool]:
-        """Return which cases are to be read: none of a patient who has left, and none that came later."""
+        """Return which cases are to be read: none of a patient who left or is held back, and none that came later."""
+        self._match_opt_outs(candidates)
         cohort = self._fixed()
+        allowed = [not is_excluded for is_excluded in self._excluded(candidates)]
         if not cohort.members:
-            return [not has_left for has_left in self._opted_out(candidates)]
-        members = self._with_departures(cohort.members, candidates)
-        return [member is not None and not member.has_left for member in self._match(members, candidates)]
+            return allowed
+        matched = self._match(self._with_departures(cohort.members, candidates), candidates)
+        pairs = zip(matched, allowed, strict=True)
+        return [member is not None and not member.has_left and is_allowed for member, is_allowed in pairs]
 
     def place(self, candidates: Sequence[Candidate]) -> list[Part]:
         """Return the part of each case, and report the cohort to the trainer agent."""
+        self._match_opt_outs(candidates)
         cohort = self._fixed()
         if cohort.members:
             members = self._with_departures(cohort.members, candidates)
@@ -122,6 +136,8 @@ class Enrolment:
         found = Cohort(key_id(self._key), members, self._changes(candidates, matched, parts, members))
         for note in found.notes():
             _log.warning("%s", note)
+        for objection in Matches(self._unsettled(members)).objections():
+            _log.warning("%s. %s", objection.message, objection.remedy)
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
             write_file(self._folder.found, found.to_json())
         return parts
@@ -132,10 +148,23 @@ class Enrolment:
     def _pseudonym(self, name: str) -> str:
         return pseudonym(self._key, name)
 
-    def _opted_out(self, candidates: Sequence[Candidate]) -> list[bool]:
-        """A patient leaves with all cases, even if the file names only one of them."""
-        patients = {each.patient for each in candidates if self._opt_outs.include(*each.names)}
+    def _match_opt_outs(self, candidates: Sequence[Candidate]) -> None:
+        self.matches = match_lines(self._opt_outs.lines, (each.named(self._root) for each in candidates))
+
+    def _excluded(self, candidates: Sequence[Candidate]) -> list[bool]:
+        """A patient stays out with all cases, even if a line names only one of them."""
+        patients = self.matches.excluded
         return [each.patient in patients for each in candidates]
+
+    def _deleted(self, verdict: Verdict) -> set[str]:
+        """Return the pseudonyms by which a line can mean a member whose files have been deleted."""
+        return set(map(self._pseudonym, (verdict.line.text, verdict.line.name))) if verdict.fits_no_case else set()
+
+    def _unsettled(self, members: Sequence[Member]) -> tuple[Verdict, ...]:
+        """Return the verdicts that a person has to look at."""
+        gone = {mark for member in members if member.has_left for mark in (member.case, member.patient)}
+        doubted = (each for each in self.matches.verdicts if each.doubt)
+        return tuple(each for each in doubted if each.held or gone.isdisjoint(self._deleted(each)))
 
     def _match(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> list[Member | None]:
         """Return each case's member. Cases of one name are matched in their order."""
@@ -146,16 +175,17 @@ class Enrolment:
         return [queue.popleft() if queue else None for queue in queues]
 
     def _with_departures(self, members: Sequence[Member], candidates: Sequence[Candidate]) -> tuple[Member, ...]:
-        pairs = zip(self._match(members, candidates), self._opted_out(candidates), strict=True)
-        leaving = {member.patient for member, has_left in pairs if member is not None and has_left}
-        # Also those whose files have been deleted already.
-        listed = set(map(self._pseudonym, self._opt_outs.spellings))
+        # Leaving is never undone, so it does not apply to those who are only held back.
+        patients = self.matches.leaving
+        pairs = zip(self._match(members, candidates), candidates, strict=True)
+        leaving = {member.patient for member, case in pairs if member is not None and case.patient in patients}
+        listed = {mark for verdict in self.matches.verdicts for mark in self._deleted(verdict)}
         leaving |= {member.patient for member in members if not listed.isdisjoint((member.case, member.patient))}
         return tuple(replace(member, has_left=True) if member.patient in leaving else member for member in members)
 
     def _new_members(self, candidates: Sequence[Candidate], earlier: Sequence[Member]) -> list[Member]:
-        triples = zip(candidates, self._match(self._draft, candidates), self._opted_out(candidates), strict=True)
-        members = [self._member(each) for each, known, has_left in triples if known is None and not has_left]
+        triples = zip(candidates, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
+        members = [self._member(each) for each, known, is_out in triples if known is None and not is_out]
         inherited = _earlier_parts(members, [*earlier, *self._draft])
         return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
 
@@ -182,9 +212,10 @@ class Enrolment:
         pairs = list(zip(candidates, matched, strict=True))
         trained_patients = {each.patient for each, member in pairs if member and member.part == "training"}
         owners = {member.image: member.patient for member in members if member.image}
+        excluded = self.matches.excluded
 
         def part_of(case: Candidate, member: Member | None) -> Part:
-            if member is None or member.has_left or not case.is_usable:
+            if member is None or member.has_left or case.patient in excluded or not case.is_usable:
                 return "unused"
             # Since the start, the data set may have joined two patients, or given one's scans the name of another.
             is_joined = member.part != "training" and case.patient in trained_patients
@@ -202,8 +233,8 @@ class Enrolment:
         members: Sequence[Member],
     ) -> Changes:
         counts: Counter[str] = Counter()
-        for case, member, part, has_left in zip(candidates, matched, parts, self._opted_out(candidates), strict=True):
-            counts["waiting"] += member is None and not has_left
+        for case, member, part, is_out in zip(candidates, matched, parts, self._excluded(candidates), strict=True):
+            counts["waiting"] += member is None and not is_out
             if member is None or part == "unused":
                 continue
             counts["used"] += 1
@@ -212,16 +243,12 @@ class Enrolment:
                     _log.warning("case %s has other %s than at the job's start", case.name, what)
                     counts[what] += 1
         expected = sum(member.part in USED_PARTS and not member.has_left for member in members)
-        # A patient who has left may have no files any more.
-        marks = {mark for member in members if member.has_left for mark in (member.case, member.patient)}
-        names = [name for name in self._opt_outs.spellings if self._pseudonym(name) in marks]
-        names += [name for each in candidates for name in each.names]
         return Changes(
             waiting=counts["waiting"],
             missing=expected - counts["used"],
             changed_scans=counts["scans"],
             changed_labels=counts["labels"],
-            unknown_opt_outs=self._opt_outs.count_unknown(names),
+            unknown_opt_outs=len(self._unsettled(members)),
         )
 
 

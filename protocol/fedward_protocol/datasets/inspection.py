@@ -28,6 +28,8 @@ MIN_CASES_VARIABLE = "FEDWARD_INSPECTION_MIN_CASES"
 PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
 """Requests statistics too; its value is the folder for the parts of the report after the first."""
 
+LONGEST_OPT_OUT_MESSAGE = 1000
+
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _LONGEST_UNPACKED = 1 << 19
 
@@ -96,6 +98,18 @@ class Inspection(BaseModel):
         return f"{counts}; {found}" if found else counts
 
 
+class OptOutCheck(BaseModel):
+    """How the opt-outs fit a dataset. It stays at the hospital."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    lines: Count | None = Field(None, description="Lines with a name; left out if a list cannot be read")
+    patients: Count | None = Field(None, description="Patients who are left out, if the cases could be compared")
+    unknown: Count = Field(0, description="Lines that fit nobody")
+    unclear: Count = Field(0, description="Lines that fit several patients, or fit only nearly")
+    message: str = Field("", max_length=LONGEST_OPT_OUT_MESSAGE, description="Which lines, or why a list is not read")
+
+
 @dataclass(frozen=True, slots=True)
 class Report:
     """An inspection with its warnings and statistics. Each has a line, so that a report that is cut keeps the first.
@@ -103,6 +117,7 @@ class Report:
     Attributes:
         patients: of the usable cases.
         small_groups: the warnings and problems that fewer patients than minCases have, or lack.
+        opt_outs: None from an image before 0.4.
     """
 
     inspection: Inspection
@@ -110,6 +125,7 @@ class Report:
     statistics: Statistics | None = None
     patients: int | None = None
     small_groups: tuple[str, ...] = ()
+    opt_outs: OptOutCheck | None = None
 
     def parts(self) -> list[str]:
         """Write it as at most `REPORT_PARTS` termination messages; statistics that do not fit are left out."""
@@ -117,6 +133,8 @@ class Report:
         packed = pack_statistics(self.statistics) if self.statistics else ""
         # Last, because operators of 0.2 read three lines.
         groups = "" if self.patients is None else f"\n{json.dumps([self.patients, self.small_groups])}"
+        if self.opt_outs is not None:
+            groups = (groups or "\n") + f"\n{json.dumps(self.opt_outs.model_dump(exclude_defaults=True))}"
         if len(text) + len(packed) + len(groups) <= REPORT_PARTS * LONGEST_REPORT:
             text += packed
         text += groups
@@ -125,7 +143,7 @@ class Report:
     @classmethod
     def read(cls, text: str) -> Report | None:
         """Read the joined parts, or an `Inspection` alone; None where the text is anything else."""
-        first, second, third, fourth, *_ = [*text.split("\n"), "", "", ""]
+        first, second, third, fourth, fifth, *_ = [*text.split("\n"), "", "", "", ""]
         inspection = Inspection.read(first)
         if inspection is None:
             return None
@@ -135,11 +153,15 @@ class Report:
             warnings = {}
         known = {code: count for code, count in warnings.items() if code in tuple(NoticeCode)}
         try:
+            opt_outs = OptOutCheck.model_validate_json(fifth)
+        except ValueError:
+            opt_outs = None
+        try:
             patients, codes = TypeAdapter(tuple[Count, tuple[str, ...]]).validate_json(fourth)
         except ValueError:
-            return cls(inspection, known, unpack_statistics(third))
+            return cls(inspection, known, unpack_statistics(third), opt_outs=opt_outs)
         small_groups = tuple(code for code in codes if code in (*NoticeCode, *Problem))
-        return cls(inspection, known, unpack_statistics(third), patients, small_groups)
+        return cls(inspection, known, unpack_statistics(third), patients, small_groups, opt_outs)
 
 
 def show_counts(counts: Mapping[str, int]) -> str:

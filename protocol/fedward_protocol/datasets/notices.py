@@ -23,6 +23,10 @@ class NoticeCode(StrEnum):
     CLASS_UNKNOWN = "ClassUnknown"
     CLASS_NOT_IN_JOB = "ClassNotInJob"
 
+    # Found in the opt-outs. An inspection reports them apart from the warnings that can be shared.
+    OPT_OUT_UNKNOWN = "OptOutUnknown"
+    OPT_OUT_UNCLEAR = "OptOutUnclear"
+
     # Found by comparing sites.
     DIMENSIONS_DIFFER = "DimensionsDiffer"
     SPACING_DIFFERS = "SpacingDiffers"

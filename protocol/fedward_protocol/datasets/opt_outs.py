@@ -1,74 +1,158 @@
-"""The patients who have opted out: a text file in the data set's folder, with one name of a patient or case a line."""
+"""Read the patients who have opted out: text files in the data set's folder, with one name a line."""
 
 from __future__ import annotations
 
+import csv
+import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets import name_index
+from fedward_protocol.datasets.name_index import has_role, without_decimals
+from fedward_protocol.datasets.opt_out_files import DOCUMENTS, OPT_OUT, SIMILAR, TEXTS, find_lists, shown_name
+from fedward_protocol.datasets.opt_out_files import FILE as FILE
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.spreadsheets import decode_text
+from fedward_protocol.spreadsheets import decode_text, plain_cell
 
-FILE = "opt-out.txt"
-_FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*", re.IGNORECASE)
-"""A near miss counts too, such as the opt-out.txt.txt of an editor that hides endings: it must not go unnoticed."""
-_OFFICE_FILE_NAMES = re.compile(r"opt[-_ ]?outs?(\.txt|\.csv)*\.(xlsx?|ods|docx?|odt|rtf)", re.IGNORECASE)
+SHORT_NUMBER = re.compile(r"\d{1,4}")
+"""More often a count, a slice or a class than a patient."""
+
+_ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
+"""The first of these columns that a header has holds the names."""
+_DELIMITERS = "\t;|,"
+"""The first of these that a line has separates its cells."""
+_CONSENT = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|consent|einwillig", re.IGNORECASE)
+_YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.IGNORECASE)
+
+
+class UnreadableOptOutsError(RefusedError):
+    """It is not known whom to leave out. The detail quotes neither a line nor a file's whole name."""
+
+    def __init__(self, detail: str) -> None:
+        super().__init__(Reason.DATASET_UNREADABLE, detail)
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One line of a list.
+
+    Attributes:
+        file: the `shown_name` of the list.
+        text: the whole line, which is the name if that has a comma.
+        name: its first cell, or the one in the column that a header gives to the names.
+        others: its other cells; below a header, without the short numbers.
+        role: that of the name's column, if there is a header.
+        is_header: it seems to be one.
+    """
+
+    file: str
+    number: int
+    text: str
+    name: str
+    others: tuple[str, ...] = ()
+    role: re.Pattern[str] | None = None
+    is_header: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class OptOuts:
-    """The content of an opt-out file.
+    """The lines of a data set's lists, and the lists' paths in its folder."""
 
-    Attributes:
-        lines: for each line, the names that it may mean, as they are written.
-        names: all of them as they are compared, without regard to upper and lower case.
-    """
-
-    lines: tuple[frozenset[str], ...] = ()
-    names: frozenset[str] = frozenset()
-
-    @property
-    def spellings(self) -> frozenset[str]:
-        """All names as they are written."""
-        return frozenset().union(*self.lines)
-
-    def include(self, *names: str) -> bool:
-        """Return whether any of a case's names is listed."""
-        return bool(self.names) and any(caseless(name) in self.names for name in names)
-
-    def count_unknown(self, names: Iterable[str]) -> int:
-        """Return the number of lines that mean none of these names."""
-        known = set(map(caseless, names)) if self.lines else set()
-        return sum(known.isdisjoint(map(caseless, line)) for line in self.lines)
+    lines: tuple[Line, ...] = ()
+    files: tuple[Path, ...] = ()
 
 
-def read_opt_outs(root: Path) -> OptOuts:
+def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
     """Read a data set's opt-outs; there are none without a file.
 
+    Args:
+        root: the data set's folder.
+        known: the `files` of an earlier reading. With them, the sub-folders are not searched again.
+
     Raises:
-        RefusedError: DATASET_UNREADABLE; the file cannot be read, so it is not known whom to leave out.
+        UnreadableOptOutsError: a file may be a list, and cannot be read as one.
     """
     try:
-        paths = sorted(path for path in root.iterdir() if path.name.lower().startswith("opt")) if root.is_dir() else []
-        texts = [decode_text(path.read_bytes()) for path in paths if _FILE_NAMES.fullmatch(path.name)]
+        found = find_lists(root, is_deep=known is None)
     except OSError as error:
-        detail = f"{FILE} or its folder cannot be read ({error.strerror}); give it the permissions of the scans"
-        raise RefusedError(Reason.DATASET_UNREADABLE, detail) from error
-    except UnicodeError as error:
-        raise RefusedError(Reason.DATASET_UNREADABLE, f"{FILE} is no text file; save it as UTF-8") from error
-    if not texts and any(_OFFICE_FILE_NAMES.fullmatch(path.name) for path in paths):
-        detail = f"the opt-outs are in a spreadsheet or document, which is not read; save them as plain text in {FILE}"
-        raise RefusedError(Reason.DATASET_UNREADABLE, detail)
-    lines = tuple(names for text in texts for line in text.splitlines() if (names := _names_in(line)))
-    return OptOuts(lines, frozenset(caseless(name) for line in lines for name in line))
+        detail = f"the data set's folder cannot be searched for {FILE} ({error.strerror}); check its permissions"
+        raise UnreadableOptOutsError(detail) from error
+    files = sorted({*found, *(path for path in known or () if os.path.lexists(root / path))})
+    lines = [line for path in files for line in _lines(shown_name(path), _text_of(root, path))]
+    return OptOuts(tuple(lines), tuple(files))
 
 
-def _names_in(line: str) -> frozenset[str]:
-    """Return a line as a whole, and each of its cells. One that is a date names no patient, and does no harm."""
-    if line.lstrip().startswith("#"):
-        return frozenset()
-    cells = re.split(r"[,;\t]", re.split(r"\s#", line.strip())[0])
-    # The CSV files of an import have an apostrophe before names such as 007.
-    return frozenset(each.strip().strip('"').removeprefix("'").strip() for each in (line, *cells)) - {""}
+def _text_of(root: Path, path: Path) -> str:
+    shown = shown_name(path)
+    remove = "move the file out of the data set"
+    if not OPT_OUT.search(str(path)):
+        raise UnreadableOptOutsError(f"{shown} may list opt-outs; if so, put its names into {FILE}, and {remove}")
+    unread = f"{shown} may hold opt-outs in a form that is not read; save them as plain text in {FILE}, and {remove}"
+    if path.suffix.lower() in DOCUMENTS:
+        raise UnreadableOptOutsError(unread)
+    try:
+        return decode_text((root / path).read_bytes())
+    except OSError as error:
+        detail = f"{shown} cannot be read ({error.strerror}); give it the permissions of the scans"
+        raise UnreadableOptOutsError(detail) from None
+    except UnicodeError:
+        is_named_as_text = path.suffix.lower() in TEXTS
+        detail = f"{shown} is no text file; save it as UTF-8" if is_named_as_text else unread
+        raise UnreadableOptOutsError(detail) from None
+
+
+def _lines(file: str, content: str) -> Iterator[Line]:
+    header: list[str] = []
+    column, role = 0, None
+    rows = []
+    for number, written in enumerate(content.splitlines(), 1):
+        text = plain_cell(written)
+        if text.startswith("#") or not re.search(r"[^\W_]", text) or re.fullmatch("sep=.", text):
+            continue
+        cells = _cells(re.split(r"\s#", written)[0], f"line {number} of {file}")
+        if not header and (found := _column_of_names(cells)):
+            header, (column, role) = cells, found
+        if cells == header:
+            yield Line(file, number, text, cells[0], is_header=True)
+            continue
+        rows.append(cells)
+        is_in_table = bool(header) and len(cells) > 1
+        name = "".join(cells[column : column + 1]) if is_in_table else next(filter(None, cells), text)
+        if name_index.ROUNDED.fullmatch(name) or name_index.ROUNDED.fullmatch(text):
+            detail = f"{file} has a name in line {number} that a spreadsheet has rounded to a number such as 1.2E+11"
+            raise UnreadableOptOutsError(f"{detail}; format the column as text, and fill it again")
+        others = [without_decimals(cell) for cell in cells if cell not in ("", name)]
+        if is_in_table:
+            others = [cell for cell in others if not SHORT_NUMBER.fullmatch(cell)]
+        yield Line(file, number, text, without_decimals(name), tuple(others), role)
+    _refuse_table_of_answers(file, header, rows)
+
+
+def _cells(line: str, place: str) -> list[str]:
+    unquoted = re.sub(r'"[^"]*"', "", line)
+    delimiter = next((each for each in _DELIMITERS if each in unquoted), _DELIMITERS[0])
+    try:
+        cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
+    except csv.Error:
+        raise UnreadableOptOutsError(f"{place} is too long; write one name in each line") from None
+    return [plain_cell(cell) for cell in cells] or [""]
+
+
+def _column_of_names(cells: Sequence[str]) -> tuple[int, re.Pattern[str]] | None:
+    """Return the position and role of the names if the cells are a header."""
+    if any(letter.isdecimal() for cell in cells for letter in cell):
+        return None
+    # A column such as "scans" holds counts, unless it is the only one.
+    headings = [(index, cell) for index, cell in enumerate(cells) if len(cells) == 1 or not cell.lower().endswith("s")]
+    return next(((index, role) for role in _ROLES for index, cell in headings if has_role(cell, role)), None)
+
+
+def _refuse_table_of_answers(file: str, header: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Refuse a table of all patients with a yes or no for each, because everybody in it would leave."""
+    for column, heading in enumerate(header):
+        answers = {row[column].casefold() if column < len(row) else "" for row in rows}
+        if _CONSENT.search(heading) and len(answers) > 1 and all(map(_YES_OR_NO.fullmatch, answers)):
+            detail = f"{file} says in column {column + 1} that only some of its patients have opted out"
+            raise UnreadableOptOutsError(f"{detail}; list only those")

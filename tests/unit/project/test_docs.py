@@ -47,6 +47,7 @@ OTHER_WORDS = frozenset(
         RunContainerError Running RuntimeDefault Sat SignatureValidationFailed SiteJob SitePolicy Succeeded
         SuccessCriteriaMet Sun Thu Tracked True Tue Unknown User ValidatingAdmissionPolicy Warning Wed
         ContainerStatusUnknown ContainersReady Equal Exists NoSchedule UnexpectedAdmissionError SettingsChecked
+        OptOutsMatched
         """,
     )
 )

@@ -1019,6 +1019,37 @@ spec:
                       items:
                         type: string
                         pattern: ^[A-Za-z]{1,64}$
+                    optOuts:
+                      type: object
+                      description: How the opt-outs fit the cases; never shared
+                      properties:
+                        lines:
+                          type: integer
+                          description: Lines with a name; left out if a list cannot be read
+                          minimum: 0
+                          maximum: 10000000
+                        patients:
+                          type: integer
+                          description: Patients who are left out, if the cases could be compared
+                          minimum: 0
+                          maximum: 10000000
+                        unknown:
+                          type: integer
+                          description: Lines that fit nobody
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
+                        unclear:
+                          type: integer
+                          description: Lines that fit several patients, or fit only nearly
+                          default: 0
+                          minimum: 0
+                          maximum: 10000000
+                        message:
+                          type: string
+                          description: Which lines, or why a list is not read
+                          default: ''
+                          maxLength: 1000
                     shared:
                       type: object
                       description: Exactly what the hub receives; nothing if left out

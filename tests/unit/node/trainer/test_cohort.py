@@ -130,12 +130,16 @@ def test_one_listed_case_takes_its_patient_out_and_an_unreadable_list_everybody(
         split_of(data)
 
 
-def test_opt_outs_in_a_spreadsheet_do_not_go_unnoticed(data):
-    (data / "Opt-Out.xlsx").write_bytes(b"PK\x03\x04\x00")
-    with pytest.raises(RefusedError, match="save them as plain text"):
-        split_of(data)
-    (data / "opt-out.txt").write_text(NAMES[0])
-    assert sorted(itertools.chain(*split_of(data).values())) == NAMES[1:15]
+async def test_a_patient_who_is_held_back_returns_to_their_part_once_the_line_is_corrected(site, data, start):
+    first = await start()
+    doubted = first["validation"][0]
+    (data / "opt-out.txt").write_text(doubted.replace("ü", "ue"))
+    assert await start() == without(first, doubted)
+    held = site.audit.of("cohort")[-1]
+    assert (held["left"], held["unknown_opt_outs"]) == (0, 1)
+
+    (data / "opt-out.txt").write_text(f"# {doubted} is somebody else")
+    assert await start() == first
 
 
 @pytest.mark.parametrize(
@@ -145,7 +149,9 @@ def test_opt_outs_in_a_spreadsheet_do_not_go_unnoticed(data):
         ("images/P{}.nii.gz", "p1", {1}),
         ("P{}/scan.png", "P1", {1}),
         ("images/4711000{}.dcm", "47110001", {1}),
-        ("1/P{}.png", "1", set()),
+        ("1/P{}.png", "1", {1}),  # the folder of all names nobody, and the number nearly fits
+        ("{}/scan.png", "7", {7}),
+        ("images/P{}.dcm", "D:\\export\\P1.dcm", {1}),
     ],
 )
 def test_an_opt_out_counts_whatever_a_program_calls_its_patients(tmp_path, layout, line, left_out):

@@ -1,0 +1,267 @@
+"""Decide whom each line of the opt-outs means.
+
+A line that fits exactly one patient takes that patient out. Every other line is reported, and the patients that it may
+mean are held back until it is corrected.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cached_property
+from itertools import groupby
+
+from fedward_protocol.datasets import name_index
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
+from fedward_protocol.datasets.name_index import Named, NameIndex
+from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, Line
+
+_ENDING = re.compile(r"\.[a-z][a-z0-9]{1,3}(\.gz)?$", re.IGNORECASE)
+_DATE = re.compile(r"(?<![\w.-])(\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](\d\d|\d{4}))(?![\w-])")
+_SEPARATOR = re.compile(r"[\W_]+")
+_LOOKALIKES = str.maketrans("oil", "011")
+_FEW_PATIENTS = 10
+"""A part of a name that more patients share is the name of a study or a centre."""
+
+
+class Doubt(Enum):
+    """Why a person has to look at a line."""
+
+    NOBODY = auto()
+    NEARLY = auto()
+    SEVERAL = auto()
+    NUMBERS = auto()
+
+
+_EXPLANATIONS = {
+    Doubt.NOBODY: (
+        "no patient or case has that name, so nobody is left out for it",
+        "Correct the name. A patient who is not in the data set can stay listed.",
+    ),
+    Doubt.NEARLY: (
+        "the name only nearly fits; the patients that it may mean are left out until it is corrected",
+        "Write the name as the data set has it, and a remark after a comma. If it is somebody else, start the line "
+        "with #.",
+    ),
+    Doubt.SEVERAL: (
+        "several patients fit; all of them are left out until it is corrected",
+        'Write one name in each line, such as that of a file. A first line "patient" says that the names are not '
+        "those of cases. If the cases are one patient's, declare that in the data set.",
+    ),
+    Doubt.NUMBERS: (
+        "numbers after the first name are also those of patients, who are NOT left out",
+        'Give each patient a line. If the numbers mean something else, add a header such as "patient;scans".',
+    ),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """What one line means: the patient who leaves, if that is certain, and those who are held back."""
+
+    line: Line
+    leaving: str | None = None
+    held: frozenset[str] = frozenset()
+    doubt: Doubt | None = None
+
+    @property
+    def fits_no_case(self) -> bool:
+        """Whether it may mean a patient whose files have been deleted."""
+        return self.doubt in (Doubt.NOBODY, Doubt.NEARLY)
+
+
+@dataclass(frozen=True, slots=True)
+class Objection:
+    """The lines with one kind of doubt. Only `held` has names."""
+
+    doubt: Doubt
+    lines: tuple[Line, ...]
+    held: frozenset[str]
+
+    @property
+    def places(self) -> str:
+        by_file = [(file, [str(line.number) for line in lines]) for file, lines in groupby(self.lines, _file_of)]
+        places = (f"{file}, line{'s' * (len(numbers) > 1)} {listed(numbers, 10)}" for file, numbers in by_file)
+        return listed(places, 3, " and ")
+
+    @property
+    def message(self) -> str:
+        return f"{self.places}: {_EXPLANATIONS[self.doubt][0]}"
+
+    @property
+    def remedy(self) -> str:
+        return _EXPLANATIONS[self.doubt][1]
+
+
+@dataclass(frozen=True, slots=True)
+class Matches:
+    """The verdicts on a data set's opt-outs."""
+
+    verdicts: tuple[Verdict, ...] = ()
+
+    @property
+    def leaving(self) -> frozenset[str]:
+        """The patients who have opted out."""
+        return frozenset(each.leaving for each in self.verdicts if each.leaving is not None)
+
+    @property
+    def excluded(self) -> frozenset[str]:
+        """The patients who must not be used now: also those who are held back."""
+        return self.leaving.union(*(each.held for each in self.verdicts))
+
+    def objections(self) -> Iterator[Objection]:
+        """Yield the lines that a person has to look at."""
+        for doubt in Doubt:
+            if found := [each for each in self.verdicts if each.doubt is doubt]:
+                held = frozenset().union(*(each.held for each in found))
+                yield Objection(doubt, tuple(each.line for each in found), held)
+
+
+def match_lines(lines: Sequence[Line], cases: Iterable[Named]) -> Matches:
+    """Find the patients that lines mean. A case's first name for its patient is the one in the result."""
+    if not lines:
+        return Matches()
+    patients = _Patients(list(cases))
+    fits = [patients.fitting(line.text, line.role) or patients.fitting(line.name, line.role) for line in lines]
+    named = {patient for found in fits if len(found) == 1 for patient in found}
+    verdicts = [
+        _verdict(line, found, patients, named)
+        for line, found in zip(lines, fits, strict=True)
+        if found or not line.is_header or patients.alike(line.name)  # "Doe, patient" only looks like a header
+    ]
+    return Matches(tuple(verdicts))
+
+
+def _verdict(line: Line, found: set[str], patients: _Patients, named: set[str]) -> Verdict:
+    """Judge a line that exactly fits the patients `found`. Those who are `named` by any line leave anyway."""
+    if len(found) > 1:
+        return Verdict(line, held=frozenset(found), doubt=Doubt.SEVERAL)
+    if not found:
+        held = patients.near(line.name).union(*map(patients.mentioned, line.others)) - named
+        return Verdict(line, held=frozenset(held), doubt=Doubt.NEARLY if held else Doubt.NOBODY)
+    (patient,) = found
+    others = () if patients.fitting(line.text) else line.others
+    numbers = [cell for cell in others if SHORT_NUMBER.fullmatch(cell)]
+    rivals = patients.alike(line.name).union(*(patients.mentioned(cell) for cell in others if cell not in numbers))
+    if not patients.is_patient(line.name) and line.role in (None, name_index.PATIENT):
+        rivals |= patients.numbered(line.name) if line.name.isdecimal() else set()
+    if rivals - named:
+        return Verdict(line, held=frozenset(found | rivals), doubt=Doubt.SEVERAL)
+    has_numbered_patients = any(patients.is_patient(cell) and patients.fitting(cell) - named for cell in numbers)
+    return Verdict(line, leaving=patient, doubt=Doubt.NUMBERS if has_numbered_patients else None)
+
+
+class _Patients:
+    """Finds patients by an exact name, as labels.csv does, or by a similar one."""
+
+    def __init__(self, cases: Sequence[Named]) -> None:
+        self._cases = cases
+        self._index = NameIndex(cases, _stem_of)
+        self._everybody = {case.patients[0] for case in cases}
+        self._by_spelling: dict[str, set[str]] = defaultdict(set)
+        self._by_number: dict[str, set[str]] = defaultdict(set)
+        for patient in self._everybody:
+            for spelling in _spellings(patient):
+                self._by_spelling[spelling].add(patient)
+            if numbers := re.findall(r"\d+", patient):
+                self._by_number[loose(max(reversed(numbers), key=len))].add(patient)
+
+    def is_patient(self, name: str) -> bool:
+        return bool(self._index.find_patient(name))
+
+    def fitting(self, name: str, role: re.Pattern[str] | None = None) -> set[str]:
+        """Return the patients who have this name, or a case, file or folder with it. A column's role comes first."""
+        as_patient = self._patients_of(self._index.find_patient(name))
+        as_case = self._unless_everybody(self._patients_of(self._index.find(name)))
+        if role in (name_index.CASE, name_index.FILE):
+            return as_case or as_patient
+        # Beside a patient's name, what several have in common is the number of a slice or of a class.
+        if as_patient and (role is name_index.PATIENT or len(as_case) > 1):
+            return as_patient
+        return as_patient | as_case
+
+    def alike(self, name: str) -> set[str]:
+        """Return the patients whose name differs only in zeros, separators, accents or letters that look alike."""
+        return _look_up(self._by_spelling, name)
+
+    def numbered(self, name: str) -> set[str]:
+        """Return the patients with a name's number, unless both have letters, such as P17 and Q17."""
+        numbers = re.findall(r"\d+", name)
+        found = self._by_number.get(loose(numbers[0]), set()) if len(numbers) == 1 else set()
+        is_bare = any(word.isdecimal() for word in name.split())
+        return self._unless_everybody({patient for patient in found if is_bare or patient.isdecimal()})
+
+    def mentioned(self, cell: str) -> set[str]:
+        """Return the patients that a remark names, as a whole or by one of its words."""
+        text = _DATE.sub("", cell)
+        words = [word for word in re.split(r"[\s,;|/]+", text) if word and not SHORT_NUMBER.fullmatch(word)]
+        fits = [self.fitting(each) or self.alike(each) for each in (text.strip(), *words) if each]
+        # What several patients share is a class or a folder.
+        return {patient for found in fits if len(found) == 1 for patient in found}
+
+    def near(self, written: str) -> set[str]:
+        """Return the patients that a name may mean which fits nobody exactly."""
+        name = _DATE.sub("", written).strip()
+        wholes, parts = self._similar
+        spellings = [name, *map(_stem_of, re.split(r"[/\\]", name)[-1:])]
+        found = self.numbered(spellings[-1]) | self.mentioned(name)
+        for spelling in filter(None, spellings):
+            found |= self._unless_everybody(_look_up(wholes, spelling) | _look_up(parts, spelling))
+        for part in _parts(name):
+            fits = self._unless_everybody(_look_up(wholes, part) or _look_up(parts, part))
+            found |= fits if len(fits) <= _FEW_PATIENTS else set()
+        return found
+
+    @cached_property
+    def _similar(self) -> tuple[dict[str, set[str]], dict[str, set[str]]]:
+        """The patients by the spellings of all their names, and by those of the names' parts."""
+        wholes: dict[str, set[str]] = defaultdict(set)
+        parts: dict[str, set[str]] = defaultdict(set)
+        for case in self._cases:
+            in_paths = [each for path in case.files for each in _stem_of(path).split("/")]
+            names = {*case.names, *case.patients, *(each for each in in_paths if not SHORT_NUMBER.fullmatch(each))}
+            for spelling in {each for name in names if name for each in _spellings(name)}:
+                wholes[spelling].add(case.patients[0])
+            for spelling in {each for name in names for part in _parts(name) for each in _spellings(part)}:
+                parts[spelling].add(case.patients[0])
+            for folder in {each for path in case.files for each in path.split("/")[:-1] if each.isdecimal()}:
+                parts[loose(folder)].add(case.patients[0])
+        return wholes, parts
+
+    def _patients_of(self, positions: Iterable[int]) -> set[str]:
+        return {self._cases[position].patients[0] for position in positions}
+
+    def _unless_everybody(self, patients: set[str]) -> set[str]:
+        """What all patients have in common, such as the folder `images`, names none of them."""
+        return set() if 1 < len(patients) == len(self._everybody) else patients
+
+
+def _file_of(line: Line) -> str:
+    return line.file
+
+
+def _stem_of(name: str) -> str:
+    """Remove any ending, because a researcher's program reads other formats too."""
+    return _ENDING.sub("", name)
+
+
+def _look_up(index: dict[str, set[str]], name: str) -> set[str]:
+    return {patient for spelling in _spellings(name) for patient in index.get(spelling, ())}
+
+
+def _spellings(name: str) -> set[str]:
+    """Return what a name has in common with those that a typist or a spreadsheet may have made of it."""
+    with_digits = re.sub(r"[oil]+(?=\d)", lambda letters: letters[0].translate(_LOOKALIKES), caseless(name))
+    with_umlauts = re.sub(r"([aou])e", r"\1", loose(name))
+    return {loose(name), unseparated(name), loose(with_digits), with_umlauts}
+
+
+def _parts(name: str) -> Iterator[str]:
+    """Yield the beginnings and the words of a name that can stand for a patient: P17 for scan_P17 and P17_left."""
+    beginnings = [name[: separator.start()] for separator in _SEPARATOR.finditer(name)]
+    words = [word for word in _SEPARATOR.split(name) if not SHORT_NUMBER.fullmatch(word)]
+    yield from (part for part in {*beginnings, *words} if part != name and re.search(r"\d", part))

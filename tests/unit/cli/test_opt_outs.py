@@ -1,0 +1,257 @@
+"""An opt-out takes its patient out, or is reported before anything is trained."""
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.operator.site import test_inspection as operator
+
+from fedward_cli.data.split import split_dataset
+from fedward_cli.jobs.job_file import load_job
+from fedward_cli.jobs.plan import caveats
+from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
+from fedward_cli.local.request import Request
+from fedward_imaging.datasets.dataset import inspect
+from fedward_imaging.survey import survey
+from fedward_node.trainer.inspection import write_report
+from fedward_operator.site.inspection import decide, opt_outs_condition
+from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE
+from fedward_protocol.datasets.name_index import Named
+from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.datasets.opt_out_matching import match_lines
+from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.reasons import RefusedError
+
+EVERYBODY = range(1, 25)
+
+
+def judged(root, text, patient, file="scans/{kind}/IMG{case}.png"):
+    """Return the numbers of the patients who leave and of those who are held back, and the doubts."""
+    (root / "opt-out.txt").write_text(text)
+    cases, numbers = [], {}
+    for number in EVERYBODY:
+        for side in (0, 1):
+            case = 100 + 2 * number + side
+            path = file.format(kind=("benign", "malignant")[number % 2], case=case, number=number, side=side)
+            name = patient.format(number) if patient else path
+            cases.append(Named([f"IMG{case}"], [name], [path]))
+            numbers[name] = number
+    matches = match_lines(read_opt_outs(root).lines, cases)
+    leaving = {numbers[name] for name in matches.leaving}
+    held = {numbers[name] for name in matches.excluded} - leaving
+    return leaving, held, [each.doubt.name for each in matches.objections()]
+
+
+@pytest.mark.parametrize(
+    ("patient", "text"),
+    [
+        ("{:07}", "17"),
+        ("{}", "17.0"),
+        ("{}", "17,00"),
+        ("{:07}", '="0000017"'),
+        ("{:07}", "'0000017;2026-03-04;by letter"),
+        ("{}", "patient;scans\n17;2"),
+        ("{}", "sep=;\nNr;Datum;Patienten-ID\n3;04.03.2026;17\n;;"),
+        ("P{:03}", "p017 # P018 stays\n#P019"),
+        ("P{:03}", "IMG134"),
+        ("P{:03}", "C:\\export\\scans\\malignant\\img135.PNG"),
+        ("P{:03}", "IMG134.png,P017,malignant"),
+        ("P{:03}", "P017\tletter of 3 March"),
+        ("P{:03}", "patient,consent\nP017,no\nP017,no"),
+        ("Doe, J{}", "Doe, J17"),
+        ("Doe, J{}", '"Doe, J17",2026-03-04'),
+    ],
+)
+def test_a_line_that_fits_one_patient_takes_only_that_one_out(tmp_path, patient, text):
+    assert judged(tmp_path, text, patient) == ({17}, set(), [])
+
+
+@pytest.mark.parametrize(
+    ("patient", "text"),
+    [
+        ("{:07}", "0000017 withdrew on 3 March"),
+        ("{:07}", "Patient 17"),
+        ("{:07}", "P17"),
+        ("{:07}", "04.03.2026;17"),
+        ("P{:03}", "P-017"),
+        ("P{:03}", "PO17"),
+        ("P{:03}", "17"),
+        ("P{:03}", "- \u201cP017\u201d"),
+        ("P{:03}", "P017_visit3"),
+        ("P{:03}", "Doe, P017"),
+        ("P{:03}", "D:\\old\\IMG_134.jpg"),
+        ("sub-{:02}", "017"),
+        ("Müller{}", "Mueller17"),
+        ("BraTS2021_{:05}", "17"),
+    ],
+)
+def test_a_line_that_nearly_fits_holds_its_patient_back(tmp_path, patient, text):
+    assert judged(tmp_path, text, patient) == (set(), {17}, ["NEARLY"])
+
+
+@pytest.mark.parametrize(
+    ("patient", "text"),
+    [("P{:03}", "P071"), ("P{:03}", "Q017"), ("P{:03}", "png"), ("BraTS2021_{:05}", "BraTS2021_00099")],
+)
+def test_a_line_that_fits_nobody_is_reported(tmp_path, patient, text):
+    assert judged(tmp_path, text, patient) == (set(), set(), ["NOBODY"])
+
+
+@pytest.mark.parametrize(
+    ("patient", "file", "text", "expected"),
+    [
+        ("{}", "IMG{case}.png", "17;3;12;2025", ({17}, set(), ["NUMBERS"])),
+        ("{}", "IMG{case}.png", "patient;scans\n;2\nDoe;3", (set(), set(), ["NOBODY"])),
+        ("{}", "IMG{case}.png", "pseudonym;scans\n17;2", ({17}, set(), ["NOBODY", "NUMBERS"])),
+        ("P{:03}", "IMG{case}.png", "P017, P018", (set(), {17, 18}, ["SEVERAL"])),
+        ("P{:03}", "IMG{case}.png", "P017, P018\nP018", ({17, 18}, set(), [])),
+        ("P{:03}", "IMG{case}.png", "P017 P018", (set(), {17, 18}, ["NEARLY"])),
+        ("P{:03}", "{kind}/{case}.png", "benign", (set(), set(EVERYBODY[1::2]), ["SEVERAL"])),
+        # Patient 117 has the files 134 and 135, and patient 108 the file 117.
+        ("1{:02}", "{case}.png", "117", (set(), {8, 17}, ["SEVERAL"])),
+        ("1{:02}", "{case}.png", "patient\n117", ({17}, set(), [])),
+        ("1{:02}", "{case}.png", "117.png", ({8}, set(), [])),
+        ("P1{:02}", "{case}.png", "117", (set(), {8, 17}, ["SEVERAL"])),
+        ("{}", "{number}/{side}.png", "1", ({1}, set(), [])),
+        (None, "train/patient9{number:04}/study{side}/frontal.png", "patient90017", (set(), {17}, ["NEARLY"])),
+        (None, "P{number:03}_visit{side}.png", "P017", (set(), {17}, ["NEARLY"])),
+    ],
+)
+def test_nobody_leaves_for_good_by_a_line_that_can_be_read_in_two_ways(tmp_path, patient, file, text, expected):
+    assert judged(tmp_path, text, patient, file) == expected
+
+
+def test_a_patient_who_is_spelt_in_two_ways_is_held_back_under_both(tmp_path):
+    (tmp_path / "opt-out.txt").write_text("P017")
+    cases = [Named([name], [name], []) for name in ("P017", "P-17", "P018")]
+    assert match_lines(read_opt_outs(tmp_path).lines, cases).excluded == {"P017", "P-17"}
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        *("opt-out-list.txt", "opt-out.tsv", "opt-out_2026.txt", "scans/opt-out.txt", "OptOutList", ".opt-out.txt"),
+        *("Patients who opted out.CSV", "opt-outs/march.txt", "opt-out (1).txt", "opt\u2013out.txt"),
+    ],
+)
+def test_every_text_that_is_named_like_a_list_is_read(tmp_path, name):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_text("P017")
+    assert [line.name for line in read_opt_outs(tmp_path).lines] == ["P017"]
+
+
+@pytest.mark.parametrize(
+    "name", ["~$opt-out.xlsx", ".opt-out.txt.swp", "._opt-out.txt", "opt_output.txt", "withdrawn_17.png", "labels.csv"]
+)
+def test_other_files_are_no_lists(name):
+    assert not may_be_opt_out_list(name)
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "cause"),
+    [
+        ("Opt-Out.xlsx", b"PK\x03\x04\x00", "Opt-Out.xlsx may hold opt-outs in a form that is not read"),
+        ("notes/opt-out Doe.json", b'["Doe"]', "*/opt-out*.json may hold"),
+        ("opted-out/Doe.png", b"\x89PNG\x00", "*opted-out*/* may hold"),
+        ("Doe withdrawn.csv", b"Doe", "*withdrawn.csv may list opt-outs"),
+        ("opt-out.csv", b"patient;opted out\nDoe;yes\nRoe;no", "in column 2 that only some"),
+        ("opt-out.csv", b"Doe\n1,2E+11;x", "line 2 that a spreadsheet has rounded"),
+    ],
+)
+def test_a_file_that_may_be_a_list_and_cannot_be_read_stops_the_site(tmp_path, name, content, cause):
+    (tmp_path / "opt-out.txt").write_text("P017")
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_bytes(content)
+    with pytest.raises(RefusedError) as refused:
+        read_opt_outs(tmp_path)
+    assert cause in refused.value.detail
+    assert "Doe" not in refused.value.detail, "the detail can leave the site"
+
+
+@pytest.fixture
+def north(tmp_path):
+    """Eight patients, of whom 1 has opted out and 2 is held back. The third line fits nobody."""
+    root = tmp_path / "north"
+    (root / "scans").mkdir(parents=True)
+    rows = ["image,patient,diagnosis"]
+    for number in range(1, 9):
+        pixels = np.random.default_rng(number).integers(0, 255, (8, 8), np.uint8)
+        Image.fromarray(pixels).save(root / f"scans/img{number}x.png")
+        rows.append(f"scans/img{number}x.png,{number:07},{'ab'[number % 2]}")
+    (root / "labels.csv").write_text("\n".join(rows))
+    (root / "scans/opt-out-list.txt").write_text("1\n0000002 withdrew\n99\n")
+    return root
+
+
+def test_the_check_reports_each_doubt_with_its_line(north):
+    found = survey(north, any_task=True)
+    assert (found.inspection.cases, found.opted_out) == (6, 2)
+    assert found.inspection == inspect(north)
+    unknown, unclear, *_ = found.notices
+    assert (unknown.code, unclear.code, unclear.cases) == ("OptOutUnknown", "OptOutUnclear", ("img2x",))
+    assert unknown.message.startswith("*/opt-out*.txt, line 3: no patient")
+    assert unclear.message.startswith("*/opt-out*.txt, line 2: the name only nearly fits")
+
+
+def test_a_split_copies_neither_those_patients_nor_the_list(north, tmp_path):
+    result = split_dataset(north, tmp_path / "out", sites=1)
+    copied = [path for path in (tmp_path / "out").rglob("*") if path.is_file()]
+    assert {path.name for path in copied if path.suffix == ".png"} == {f"img{number}x.png" for number in range(3, 9)}
+    assert not [path for path in copied if b"0000001" in path.read_bytes() or b"0000002" in path.read_bytes()]
+    assert {"OptOutUnknown", "OptOutUnclear"} <= {notice.code for notice in result.notices}
+
+
+def test_plan_and_run_warn_of_the_same_lines_whether_or_not_they_read_the_scans(north):
+    data = {"dataset": "data", "targets": [{"name": "diagnosis"}]}
+    job = load_job(None, (), {"north": north}, spec={"model": {"auto": {}}, "data": data})
+    findings = list(opt_out_findings(job))
+    assert [each.warning.code for each in findings] == ["OptOutUnknown", "OptOutUnclear"]
+    assert survey_sites(job, print).findings[:2] == findings
+    assert next(caveats(job)) == f"warning: {findings[0]}"
+
+
+def test_for_a_script_the_lines_that_fit_no_file_are_reported(north, tmp_path):
+    (north / "scans/opt-out-list.txt").write_text("img1x\nDoe\n")
+    (tmp_path / "train.py").write_text("import fedward\nfedward.connect({})")
+    (finding,) = opt_out_findings(Request(tmp_path / "train.py", [f"north={north}"]).job())
+    assert finding.warning.message == "*/opt-out*.txt, line 2: no file or folder has that name"
+
+
+def inspected(root, layout, report):
+    """Return what the site's operator makes of an inspection."""
+    write_report(root, layout, report)
+    ended = operator.job(ended=operator.at(seconds=1))
+    (result,) = decide(operator.seen(jobs=[ended], pods=[operator.pod(report.read_text())])).results
+    return result
+
+
+@pytest.mark.parametrize(
+    ("text", "layout", "status", "reason", "message"),
+    [
+        ("", "auto", True, "EveryLineFits", "no opt-outs"),
+        ("patient\n1\n2", "auto", True, "EveryLineFits", "2 lines, 2 patients left out"),
+        ("1\n99", "auto", False, "OptOutUnknown", "line 2: no patient or case has that name"),
+        ("0000002 withdrew\n99", "auto", False, "OptOutUnclear", "line 1: the name only nearly fits"),
+        ("1", "files", None, "OptOutsNotChecked", "not checked"),
+    ],
+)
+def test_an_inspection_sets_a_condition_and_shares_nothing_of_it(
+    north, tmp_path, monkeypatch, text, layout, status, reason, message
+):
+    monkeypatch.setenv(MIN_CASES_VARIABLE, "1")
+    (north / "scans/opt-out-list.txt").write_text(text)
+    result = inspected(north, layout, tmp_path / "report")
+
+    condition = opt_outs_condition([result])
+    assert (condition.holds, condition.reason) == (status, reason)
+    assert message in condition.message
+    assert "0000002" not in result.model_dump_json()
+    assert not [code for code in result.warnings or () if "OptOut" in code], "warnings can be shared with the hub"
+
+
+@pytest.mark.parametrize("layout", ["auto", "files"])
+def test_an_inspection_fails_on_a_list_that_it_cannot_read(north, tmp_path, monkeypatch, layout):
+    monkeypatch.setenv(MIN_CASES_VARIABLE, "1")
+    (north / "opt-out.docx").touch()
+    result = inspected(north, layout, tmp_path / "report")
+    assert (result.reason, result.cases) == ("OptOutsUnreadable", None)
+    assert result.message.startswith("opt-out.docx may hold opt-outs")
