@@ -208,11 +208,11 @@ class Planner:
         """
         if spec.model.initial is None:
             return None
-        views = (
-            view for view in self._caches.jobs.values() if view.key[0] == owner.namespace and view.key != owner.key
-        )
-        models = {view.key[1]: view.read()["status"].get("model") or {} for view in views}
-        deliverers = sorted(name for name, model in models.items() if model.get("sha256") == digest)
+        jobs = (view.read() for view in self._caches.jobs.values() if view.key[0] == owner.namespace)
+        # The oldest job with these weights has trained them; later ones have only scored them, perhaps otherwise.
+        oldest_first = sorted(jobs, key=lambda job: job["metadata"].get("creationTimestamp", ""))
+        models = {job["metadata"]["name"]: job["status"].get("model") or {} for job in oldest_first}
+        deliverers = [name for name, model in models.items() if model.get("sha256") == digest and name != owner.name]
         name = spec.model.initial.job or next(iter(deliverers), None)
         found = await self._client.find(kinds.CONFIG_MAP, owner.namespace, naming.plan(name)) if name else None
         if found is None:

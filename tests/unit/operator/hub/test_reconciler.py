@@ -254,6 +254,8 @@ async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weight
     model = {"sha256": "e" * 64, "thresholds": {"malignant": 0.25}}
     status = {"conditions": [{"type": "Completed", "status": "True"}], "model": model}
     hub.caches.jobs.put(stored({"metadata": {"namespace": KEY[0], "name": "earlier"}, "spec": {}, "status": status}))
+    later = {"namespace": KEY[0], "name": "a-later-scoring", "creationTimestamp": "2030-01-01T00:00:00Z"}
+    hub.caches.jobs.put(stored({"metadata": later, "spec": {}, "status": status}))
     for site in SITES:
         join(hub, site, sharing(hospital(channels=("red", "green", "blue"))), version=version)
 
