@@ -24,7 +24,7 @@ from fedward_cli.jobs.new_job import new_job, site_documents
 from fedward_cli.results import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
-from fedward_operator.hub.cautions import cautions
+from fedward_operator.hub.cautions import cautions, other_split
 from fedward_operator.hub.defaults import with_defaults_of
 from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import (
@@ -134,7 +134,8 @@ class JobFile:
         if self.needs_hub or not (self.earlier or self.configuration):
             return []
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
-        return cautions(given, plan or self.plan(), self.earlier)
+        plan = plan or self.plan()
+        return [*cautions(given, plan, self.earlier), *other_split(plan, self.earlier)]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

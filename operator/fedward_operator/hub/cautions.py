@@ -33,6 +33,24 @@ def cautions(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None)
     return [*warnings, *_guessed_positives(given, plan, earlier)]
 
 
+def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
+    """Warn if a local run may hold out patients who trained `model.initial`. On a cluster, its cohort prevents that."""
+    if earlier is None or not (shared := sorted(set(plan.training_sites) & set(earlier.plan.training_sites))):
+        return
+    before = earlier.plan
+    settings = {
+        "seed": (plan.seed, before.seed),
+        "data.validationFraction": (plan.data.validation_fraction, before.data.validation_fraction),
+        "data.testFraction": (plan.data.test_fraction, before.data.test_fraction),
+    }
+    differing = [f"{field}: {theirs or 0}" for field, (own, theirs) in settings.items() if own not in (None, theirs)]
+    if differing:
+        yield (
+            f"the job of model.initial had {', '.join(differing)}, so patients who are held out at "
+            f"{', '.join(shared)} may have trained it, and their scores would be too good; keep its split"
+        )
+
+
 def _guessed_positives(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
     listed = [target["name"] for target in given["data"].get("targets", ()) if target.get("classes")]
     inherited = (earlier.plan.data.wanted_classes if earlier else None) or ()
