@@ -27,6 +27,7 @@ class Job:
         socket: where the trainer agent listens; None at the hub, and for a program that runs alone.
         initial: the file for the first model; None at a site.
         weights: existing weights that the first model starts from.
+        min_cases: the `minCases` of the hospital's policy; 0 if it has none.
     """
 
     plan: dict[str, Any]
@@ -36,6 +37,7 @@ class Job:
     socket: str | None = None
     initial: Path | None = None
     weights: Path | None = None
+    min_cases: int = 0
 
     @property
     def data(self) -> Path | None:

@@ -102,6 +102,7 @@ class TokenSubject(Frozen):
     job: JobIdentity
     attempt: Attempt
     site: Name
+    min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
 
 
 class JobToken(Frozen):

@@ -7,6 +7,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.components import largest_component
 from fedward_imaging.segmentation.scores import dice
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 
 _VOTE = 0.1
@@ -14,21 +15,36 @@ _VOTE = 0.1
 
 
 class Ballot:
-    """Collects how the rule changes the Dice of a site's validation cases. Only the sign of the sum leaves."""
+    """Collects how the rule changes the Dice of a site's validation cases. Only the sign of the sum leaves.
 
-    def __init__(self, plan: Plan, patients: int) -> None:
+    Args:
+        plan: the job.
+        patients: the number of validation patients.
+        min_cases: of the hospital's policy.
+
+    Attributes:
+        patient: whose cases are added next; while it is None, each case is a patient.
+    """
+
+    def __init__(self, plan: Plan, patients: int, min_cases: int = 0) -> None:
         self._patients = patients
+        self._min_cases = min_cases
+        self.patient: str | None = None
         self.gains = dict.fromkeys(plan.training.largest_component or (), 0.0)
+        self._voters: dict[str, set[object]] = {region: set() for region in self.gains}
 
     def add(self, region: str, truth: NDArray[np.bool_], found: NDArray[np.bool_], known: NDArray[np.bool_]) -> None:
         """Compare one region of a case with and without the rule, within the voxels whose truth is known."""
         self.gains[region] += dice(truth, largest_component(found) & known) - dice(truth, found & known)
+        if truth.any():  # of other cases the rule cannot change the Dice
+            self._voters[region].add(object() if self.patient is None else self.patient)
 
     def votes(self) -> list[float]:
         """Return the site's vote on each region; it abstains where the rule changes nothing.
 
-        It also abstains if the vote would be a statement about a single patient.
+        It also abstains if the vote would be a statement about a single patient, or fewer than `minCases`.
         """
-        if self._patients < 2:
-            return [0.0] * len(self.gains)
-        return [_VOTE * float(np.sign(gain)) for gain in self.gains.values()]
+        return [_VOTE * float(np.sign(gain)) if self._may_vote(region) else 0.0 for region, gain in self.gains.items()]
+
+    def _may_vote(self, region: str) -> bool:
+        return self._patients >= 2 and not is_small_group(max(len(self._voters[region]), 1), self._min_cases)

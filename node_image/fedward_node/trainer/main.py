@@ -89,14 +89,15 @@ def _run(chosen: argparse.Namespace) -> int:
             return 0
         case _:
             keep_chunk_buffers()
-            site = job_token.read(chosen.job_token.read_bytes()).site
+            token = job_token.read(chosen.job_token.read_bytes())
             program = ProgramProcess(
                 plan,
-                site,
+                token.site,
                 (chosen.data,),
                 chosen.state / "program",
                 processes=int(os.environ.get("FEDWARD_PROCESSES", "0")) or None,
                 has_fresh_pods=int(os.environ.get("FEDWARD_FRESH_PODS", "0")) > 0,
+                min_cases=token.min_cases,
             )
             os.environ[enrolment.VARIABLE] = str(enrolment.CohortFolder.of_trainer(chosen.state).path)
             assignment = Assignment(

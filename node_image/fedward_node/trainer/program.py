@@ -144,6 +144,7 @@ class ProgramProcess:
         processes: overrides the number that the plan asks for.
         has_fresh_pods: whether the operator replaces this pod on request.
         watchdog: decides when the program hangs.
+        min_cases: of the hospital's policy.
     """
 
     def __init__(
@@ -156,12 +157,13 @@ class ProgramProcess:
         processes: int | None = None,
         has_fresh_pods: bool = False,
         watchdog: Watchdog | None = None,
+        min_cases: int = 0,
     ) -> None:
         state.mkdir(parents=True, exist_ok=True)
         self._plan, self._state = plan, state
         self._processes, self._has_fresh_pods = processes, has_fresh_pods
         self._watchdog = watchdog or Watchdog(least_silence_s(plan.rounds.deadline_s))
-        self._job = Job(plan.model_dump(mode="json", by_alias=True), site, tuple(folders), state)
+        self._job = Job(plan.model_dump(mode="json", by_alias=True), site, tuple(folders), state, min_cases=min_cases)
         self._process: asyncio.subprocess.Process | None = None
         self._folder = Path()
         self._watching: asyncio.Task[None]

@@ -84,3 +84,14 @@ def test_no_vote_is_about_a_single_patient(patients, vote):
     ballot = Ballot(models.organ_plan(largestComponent=["spleen"]), patients)
     ballot.add("spleen", np.array([1, 1, 0, 0], bool), np.array([1, 1, 0, 1], bool), np.ones(4, bool))
     assert ballot.votes() == [vote]
+
+
+@pytest.mark.parametrize(("with_region", "vote"), [("aabb", 0), ("aabc", 0.1)])
+def test_no_vote_is_about_fewer_patients_with_the_region_than_min_cases(with_region, vote):
+    from fedward_imaging.segmentation.ballot import Ballot
+
+    ballot = Ballot(models.organ_plan(largestComponent=["spleen"]), patients=20, min_cases=3)
+    for ballot.patient in (*with_region, *"xyz"):
+        truth = np.array([1, 1, 0, 0], bool) & (ballot.patient in with_region)
+        ballot.add("spleen", truth, np.array([1, 1, 0, 1], bool), np.ones(4, bool))
+    assert ballot.votes() == [vote]

@@ -81,7 +81,7 @@ def main() -> None:
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)
         if task.evaluates and metrics is None:
-            ballot = Ballot(plan, patients=len({patient for _, patient in cases.names[VALIDATION]}))
+            ballot = Ballot(plan, len({patient for _, patient in cases.names[VALIDATION]}), job.min_cases)
             metrics = score_cases(network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
