@@ -20,4 +20,4 @@ spec:
   sites:
     names: [north, south]
   # aggregation: {secure: true}       # from three sites on: the hub receives only the sum of the gradients
-  # training: {differentialPrivacy: {targetEpsilon: 8}}
+  # training: {differentialPrivacy: {targetEpsilon: 8}}   # the scores then leave with noise too

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from fedward_autoconfig.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.scores import choose_score_noise
 from fedward_autoconfig.targets import choose_classes
 from fedward_protocol.classifier import COLOURS, FIRST_STEP, Architecture, case_features
 from fedward_protocol.datasets.channels import channel_name
@@ -17,6 +18,7 @@ from fedward_protocol.plan import Data, DifferentialPrivacy, Training
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.privacy.gaussian import gaussian_mu
+from fedward_protocol.tasks import CLASSIFICATION
 
 _SIDE = 224
 _MOST_SLICES = {"quick": 24, "full": 48}
@@ -66,6 +68,7 @@ def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> Non
         _choose_exact_head(draft, samples)
     else:
         _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
+    choose_score_noise(draft, CLASSIFICATION, max(samples))
     if draft.get("aggregation.secure"):
         reason = "every site counts with all its cases, also if they become more"
         draft.choose("training.weightCap", max(_LEAST_WEIGHT_CAP, 4 * max(samples)), reason)
@@ -154,7 +157,9 @@ def _choose_exact_head(draft: Draft, samples: list[int]) -> None:
     rounds = draft.choose("rounds.count", _ROUNDS_PER_PENALTY * len(penalties), reason)
     rounds_per_penalty = max(1, rounds // len(penalties))
     every = draft.choose("evaluation.every", rounds_per_penalty, "once for each penalty, when its fit is done")
-    draft.choose("evaluation.metric", "log_loss", "it chooses the penalty more reliably than the AUC of few patients")
+    if draft.get("evaluation.noise") is None:  # the log loss is unbounded, so it cannot leave with noise
+        reason = "it chooses the penalty more reliably than the AUC of few patients"
+        draft.choose("evaluation.metric", "log_loss", reason)
     patient_rounds = max(2 * rounds_per_penalty, FIRST_STEP)
     patience = max(2, math.ceil(patient_rounds / every))
     draft.choose("rounds.patience", patience, "weaker penalties are not tried once two in a row were no better")

@@ -17,6 +17,8 @@ def choose_postprocessing(draft: Draft, pool: Pool) -> None:
     # The votes come from validation patients, whom ε does not cover, and a frozen model could not take them.
     if draft.has_noise or draft.has_sites_of_0_2 or draft.get("model.trainable") is not None:
         return
+    if draft.get("evaluation.noise") is not None:
+        return
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:
         reason = "one piece in every case of every site; smaller pieces are dropped if validation shows a gain"

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.scores import choose_score_noise
 from fedward_protocol.plan import Data
+from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
@@ -83,6 +85,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
     every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
     reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
+    choose_score_noise(draft, SEGMENTATION, max(samples))
     draft.choose("evaluation.every", every, reason)
 
     seconds = (training_work + evaluation_work) / recipe.work_per_second

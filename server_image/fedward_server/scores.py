@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
-from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.estimates.thresholds import choose_thresholds
 from fedward_protocol.scores.overall import mean_over_cases
@@ -17,11 +17,15 @@ Evaluated = events.Report | events.SiteEvaluated
 
 
 def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, float]:
-    """Return each metric's mean over all cases, and the AUC of the pooled histograms.
+    """Return each metric's mean over all cases, and the AUC of the pooled histograms; or the same of noisy sums.
 
     A mean of several sites' AUCs is repeated under `name_of_mean`, by which views tell it from a pooled one.
     """
-    auc = pooled_auc(_histograms(reports))
+    summaries = _summaries(reports)
+    if noisy := pooled(each.noisy for each in summaries):
+        wanted = {AUC, *names}
+        return {name: value for name, (value, _) in noisy.scores().items() if name in wanted}
+    auc = pooled_auc(each.histograms for each in summaries)
     scores = {} if auc is None else {AUC: auc}
     for name in sorted(set(names) - scores.keys()):
         means = [each.metrics[name] for each in reports if name in each.metrics and each.metrics[name].count]
@@ -34,8 +38,11 @@ def combine(reports: Sequence[Evaluated], names: Iterable[str]) -> dict[str, flo
 
 def thresholds(reports: Sequence[Evaluated]) -> dict[str, float]:
     """Return the threshold of each class, chosen on the validation cases of all sites."""
-    return choose_thresholds(_histograms(reports))
+    summaries = _summaries(reports)
+    if noisy := pooled(each.noisy for each in summaries):
+        return noisy.thresholds()
+    return choose_thresholds(each.histograms for each in summaries)
 
 
-def _histograms(reports: Sequence[Evaluated]) -> list[Mapping[str, Histogram]]:
-    return [Summaries.read(pb.Summaries.FromString(each.summaries)).histograms for each in reports]
+def _summaries(reports: Sequence[Evaluated]) -> list[Summaries]:
+    return [Summaries.read(pb.Summaries.FromString(each.summaries)) for each in reports]

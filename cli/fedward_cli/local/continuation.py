@@ -112,6 +112,8 @@ def _check_epsilon(folder: Folder, plan: Plan) -> None:
     ledgers = [folder.gateway(site) / "ledger.db" for site in plan.sites]
     if settings and settings.target_epsilon:
         why = f"its noise spends the promised ε = {settings.target_epsilon:g} by round {plan.rounds.count}"
+    elif plan.evaluation.noise:
+        why = f"its scores have spent the promised ε = {plan.evaluation.noise.epsilon:g} (evaluation.noise)"
     elif not settings and any(Ledger(path).reported(plan.data.dataset) for path in ledgers if path.exists()):
         why = "its program reports an ε, and the job has no fixed training.differentialPrivacy.noiseMultiplier"
     else:

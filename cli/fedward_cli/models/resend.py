@@ -9,7 +9,8 @@ from pydantic import BaseModel, ValidationError
 from fedward_cli.cluster.kubectl import ClusterError, Object, find, find_job, kubectl
 from fedward_cli.errors import InputError
 from fedward_operator import conditions, naming
-from fedward_protocol.plan import Plan, explain_unreadable
+from fedward_protocol.plan import Plan, ScoreNoise, explain_unreadable
+from fedward_protocol.plan.evaluation import SCORE_EPSILONS
 
 _LONGEST_NAME = 40
 _COPIED = ("seed", "privacy", "resources", "podTemplate", "image", "backoffLimit")
@@ -52,6 +53,8 @@ def delivery_job(job: Object, plan: Plan, site: str) -> Object:
     if plan.model.network is not None:
         model["network"] = _fields(plan.model.network)
     evaluation = plan.evaluation.model_copy(update={"external_sites": None, "train_alone": None})
+    if evaluation.noise:  # the job only delivers, so its scores should cost next to nothing
+        evaluation = evaluation.model_copy(update={"noise": ScoreNoise(epsilon=SCORE_EPSILONS[0], delta=1e-9)})
     training = _fields(plan.training)
     training.get("differentialPrivacy", {}).pop("sharedNoise", None)  # it needs several sites, and nothing is trained
     return {

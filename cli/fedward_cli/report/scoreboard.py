@@ -134,6 +134,9 @@ class SplitScores:
         missing = [self._label_name(region) for region in self._result.regions if region not in scored]
         if not missing:
             return ""
+        if any(score.has_noise for score in self.overall):
+            reason = "with noise, only the test scores single labels, and only a few with enough patients"
+            return f"no score for {', '.join(missing)}: {reason}" if len(self._result.regions) > 1 else ""
         if not scored:
             return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
@@ -183,7 +186,7 @@ class SplitScores:
 def scoreboard(result: Result) -> list[SplitScores]:
     """Return the splits that have scores, the test first."""
     scores = scores_of(result)
-    measured = {score.split for score in scores if score.site and score.statistic != "gain"}
+    measured = {score.split for score in scores if (score.site or score.has_noise) and score.statistic != "gain"}
     return [
         SplitScores(split, [score for score in scores if score.split == split], result)
         for split in SPLITS
@@ -215,6 +218,8 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield "There is no result on test patients of the training sites (data.testFraction)."
     if result.rounds_planned and "external" not in splits:
         yield "There is no result from a site outside the training (evaluation.externalSites)."
+    if any(score.has_noise for score in overall):
+        yield "Scores and their numbers of patients have noise, which the intervals include. Each patient counts once."
     if any(score.low is None for score in overall):
         yield "A score has no interval if a site released only its mean, or its patients are under 3 or all alike."
     if any(score.low is not None for score in overall):

@@ -79,12 +79,16 @@ def plural(count: int, noun: str) -> str:
 def size(score: Score) -> str:
     """Return how many patients or cases a score is of."""
     if score.patients:
-        return plural(score.patients, "patient")
+        return f"{'about ' if score.has_noise else ''}{plural(score.patients, 'patient')}"
     return plural(score.cases, "case") if score.cases else "unknown"
 
 
 def basis(score: Score) -> str:
     """Return how a score of all sites was formed."""
+    if score.has_noise:
+        averaged = ["mean of the classes"] if score.statistic == "mean of classes" else []
+        counted = [size(score)] if score.patients else []
+        return ", ".join([*averaged, *counted, "with noise"])
     if score.statistic in ("mean of sites", "mean of classes"):
         how = "the mean over the sites" if score.statistic == "mean of sites" else "pooled, mean of the classes"
         return f"{how}, {size(score)}" if score.cases else how

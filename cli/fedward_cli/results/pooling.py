@@ -11,7 +11,7 @@ from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
 from fedward_cli.results.records import LARGEST
 from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score, Split
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
-from fedward_protocol.scores.estimates import roc
+from fedward_protocol.scores.estimates import noisy, roc
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
 from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve
@@ -27,6 +27,7 @@ class SiteEvaluation:
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
+    thresholds: Mapping[str, float] = field(default_factory=dict)
 
     def at(self, thresholds: Mapping[str, float]) -> SiteEvaluation:
         """Return this with sensitivity and specificity at the thresholds of some classes."""
@@ -34,7 +35,7 @@ class SiteEvaluation:
             name: at_threshold(each, thresholds[name]) if name in thresholds else each
             for name, each in self.summaries.histograms.items()
         }
-        return replace(self, summaries=replace(self.summaries, histograms=histograms))
+        return replace(self, summaries=replace(self.summaries, histograms=histograms), thresholds=thresholds)
 
 
 class Pool:
@@ -45,6 +46,7 @@ class Pool:
         self._sites = sites
         self._regions = regions
         self._classes = roc.per_class(site.summaries.histograms for site in sites.values())
+        self._noisy = noisy.pooled(site.summaries.noisy for site in sites.values())
         self._reported = {name for site in sites.values() for name in site.metrics}
 
     def scores(self) -> list[Score]:
@@ -56,14 +58,16 @@ class Pool:
 
     def curves(self) -> list[RocCurve]:
         """Return the pooled ROC curve of each class that has one."""
+        curves = {name: roc.roc_curve(histograms) for name, histograms in self._classes.items()}
+        curves |= {name: noisy.roc_curve(sums) for name, sums in self._noisy.classes.items()}
         return [
             RocCurve(
                 split=self._split,
                 label=self._label(name),
                 points=tuple((each.threshold, each.sensitivity, each.specificity) for each in points),
             )
-            for name, histograms in self._classes.items()
-            if (points := roc.roc_curve(histograms))
+            for name, points in curves.items()
+            if points
         ]
 
     def calibration(self) -> list[CalibrationCurve]:
@@ -75,12 +79,33 @@ class Pool:
         ]
 
     def _scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:
+        if self._noisy:
+            return self._noisy_scores(site, parts)
         found = list(self._classification(site, parts))
         names = {name for part in parts for name, mean in part.metrics.items() if mean.count}
         names -= {score.metric for score in found}
         found += [self._mean(site, name, parts) for name in sorted(names)]
         gained = {name for part in parts for name, moments in part.summaries.gains.items() if _is_usable(moments)}
         return found + [self._gain(site, name, parts) for name in sorted(gained)]
+
+    def _noisy_scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:
+        summary = noisy.pooled(part.summaries.noisy for part in parts)
+
+        def scored(metric: str, label: str, score: noisy.NoisyScore, **fields: Any) -> Score:
+            fields |= {"patients": score.patients, "cases": None, "has_noise": True}
+            return self._score(site, metric, label, **asdict(score.estimate), **fields)
+
+        of_classes = []
+        for name, sums in summary.classes.items():
+            if auc := noisy.auc_score(sums):
+                error = noisy.binning_error(sums)
+                of_classes.append(scored(AUC, self._label(name), auc, statistic="pooled", binning_error=error))
+            if (threshold := parts[0].thresholds.get(name)) is not None:
+                shares = noisy.decision_scores(sums, threshold).items()
+                of_classes += [scored(metric, self._label(name), share, statistic="pooled") for metric, share in shares]
+        means = {name: mean for name, sums in summary.means.items() if (mean := noisy.mean_score(sums))}
+        found = [scored(*split_name(name, self._regions), mean) for name, mean in means.items()]
+        return [*self._with_means_of_classes(of_classes), *found]
 
     def _mean(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)
@@ -106,12 +131,17 @@ class Pool:
         return self._score(site, metric, label, statistic="gain", **_estimated(sum(gains, Moments()), UNLIMITED))
 
     def _classification(self, site: str, parts: Sequence[SiteEvaluation]) -> Iterator[Score]:
-        by_metric: dict[str, list[Score]] = {}
+        of_classes: list[Score] = []
         for name, histograms in roc.per_class(part.summaries.histograms for part in parts).items():
-            for score in self._of_class(site, self._label(name), histograms):
-                by_metric.setdefault(score.metric, []).append(score)
+            of_classes += self._of_class(site, self._label(name), histograms)
+        return self._with_means_of_classes(of_classes)
+
+    def _with_means_of_classes(self, of_classes: Sequence[Score]) -> Iterator[Score]:
+        by_metric: dict[str, list[Score]] = {}
+        for score in of_classes:
+            by_metric.setdefault(score.metric, []).append(score)
         for scores in by_metric.values():
-            if len(self._classes) > 1:
+            if self._has_several_classes:
                 yield _mean_of_classes(scores)
             yield from scores
 
@@ -135,8 +165,12 @@ class Pool:
                     **asdict(share),
                 )
 
+    @property
+    def _has_several_classes(self) -> bool:
+        return len(self._classes or self._noisy.classes) > 1
+
     def _label(self, name: str) -> str:
-        return name if len(self._classes) > 1 else ""
+        return name if self._has_several_classes else ""
 
     def _score(self, site: str, metric: str, label: str, **fields: Any) -> Score:
         if (fields["cases"] or 0) >= 2**64:  # trainers choose their counts
@@ -164,6 +198,8 @@ def _mean_of_classes(scores: Sequence[Score]) -> Score:
     """Average values and limits. Such an interval holds however the classes are correlated, which is unknown."""
     fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
     fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
+    if scores[0].has_noise and scores[0].metric == AUC:
+        fields |= {"cases": None, "patients": max(score.patients or 0 for score in scores)}
     for name in ("value", "low", "high", "binning_error"):
         values = [getattr(score, name) for score in scores]
         fields[name] = None if None in values else fmean(values)

@@ -31,6 +31,8 @@ class Score(Record):
     cases: Count | None = None
     binning_error: Amount | None = None
     """How far a pooled AUC may be from that of the exact scores."""
+    has_noise: bool = False
+    """The sites added noise, also to `patients`. The interval includes it."""
 
 
 class RocCurve(Record):

@@ -10,6 +10,7 @@ from fedward_cli.results.pooling import SiteEvaluation
 from fedward_cli.runs.observe import History, means
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -43,11 +44,8 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     tested = found["test"] | found["external"]
     if silent := [site for site in plan.test_sites if site not in tested]:
         yield f"the test leaves out {_listed(silent)}: no result arrived before the job ended"
-    if empty := [name for name, site in tested.items() if not site.metrics and not site.summaries.histograms]:
-        causes = "there is no test patient, or fewer than minCases"
-        if not plan.model.is_built_in:
-            causes += ", or the program does not call task.submit_test()"
-        yield f"the test leaves out {_listed(empty)}: {causes}"
+    if empty := [name for name, site in tested.items() if _is_empty(site)]:
+        yield f"the test leaves out {_listed(empty)}: {_causes_of_empty_test(plan)}"
     unpaired = [name for name, site in found["test"].items() if not site.summaries.gains]
     if plan.evaluation.train_alone and unpaired:
         yield f"the comparison with training alone leaves out {_listed(unpaired)}: no paired scores were released"
@@ -55,9 +53,34 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if lacking := _lacking(paired, regions, "paired scores"):
         yield f"some comparisons with training alone leave out {lacking}"
     for split, sites in found.items():
+        if plan.evaluation.noise:
+            yield from _hidden_by_noise(split, sites)
+            continue
         if lacking := _lacking(_averaged(sites), regions, "finite value"):
             yield f"some means ({split}) leave out {lacking}"
         yield from _unpooled(split, sites)
+
+
+def _causes_of_empty_test(plan: Plan) -> str:
+    causes = "there is no test patient, or fewer than minCases"
+    if plan.evaluation.noise:
+        causes += ", or the patientBudget is spent"
+    if not plan.model.is_built_in:
+        causes += ", or the program does not call task.submit_test()"
+    return causes
+
+
+def _is_empty(site: SiteEvaluation) -> bool:
+    return not (site.metrics or site.summaries.histograms or site.summaries.noisy)
+
+
+def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:
+    summary = noisy.pooled(site.summaries.noisy for site in sites.values())
+    hidden = [name for name, sums in summary.means.items() if noisy.mean_score(sums) is None]
+    hidden += [f"the AUC of {name}" for name, sums in summary.classes.items() if noisy.auc_score(sums) is None]
+    if hidden:
+        remedy = "hold out more patients, validate less often (evaluation.every), or raise evaluation.noise.epsilon"
+        yield f"the noise hides {_listed(hidden)} ({split}), because the patients are too few; {remedy}"
 
 
 def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:

@@ -27,6 +27,8 @@ from fedward_protocol import rpc
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.pki import Credentials, aggregator_name
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -182,7 +184,7 @@ class History:
         pending = sorted(self._pending.items())
         ready = [key for key, part in pending if part.round in self.closed or not _has_update(part)]
         models = {self._pending[key].evaluated_round for key in ready if key not in self._written}
-        aucs = {model: pooled_auc(site.histograms for site in self.summaries(model).values()) for model in models}
+        aucs = {model: _pooled_auc(list(self.summaries(model).values())) for model in models}
         with self._metrics.open("a", encoding="utf-8") as file:
             for key in ready:
                 part = self._pending.pop(key)
@@ -191,6 +193,11 @@ class History:
                     record = _record(part, self.closed.get(part.round), self.status)
                     self.records.append(record.model_copy(update={"pooled_auc": aucs[part.evaluated_round]}))
                     file.write(_line(self.records[-1]))
+
+
+def _pooled_auc(sites: list[Summaries]) -> float | None:
+    noisy = pooled(site.noisy for site in sites).scores()
+    return noisy[AUC][0] if AUC in noisy else pooled_auc(site.histograms for site in sites)
 
 
 def _has_update(part: pb.SiteRound) -> bool:

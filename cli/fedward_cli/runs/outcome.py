@@ -37,6 +37,7 @@ from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
@@ -65,6 +66,9 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     sites = tuple(_site(name, plan, history, model_round, ending) for name in plan.sites)
     by_site = {site.name: site.metrics for site in sites}
     pooled_auc = pooled_aucs(history.records).get(model_round)
+    noisy = pooled(each.noisy for each in history.summaries(model_round).values())
+    noisy_metrics = {name: value for name, (value, _) in noisy.scores().items()}
+    exact_score = overall_score(plan.evaluation.metric, by_site.values(), pooled_auc)
     commands = commands_of(plan)
     task = commands.describe(plan, status.thresholds) if commands else TaskRecords()
     regions = task.segmentation.regions if task.segmentation else ()
@@ -80,7 +84,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     )
     unmeasured: list[Problem] = []
     is_reported = plan.evaluation.metric in status.metrics
-    if ending.state == "Completed" and plan.evaluation.metric and not is_reported:
+    if ending.state == "Completed" and plan.evaluation.metric and not (is_reported or noisy):
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and evaluations:
@@ -121,8 +125,8 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         )
         if model
         else None,
-        metrics=overall_metrics(by_site, pooled_auc),
-        score=overall_score(plan.evaluation.metric, by_site.values(), pooled_auc),
+        metrics=noisy_metrics if noisy else overall_metrics(by_site, pooled_auc),
+        score=noisy_metrics.get(plan.evaluation.metric) if noisy else exact_score,
         scores=tuple(score for pool in pools for score in pool.scores()),
         roc=tuple(curve for pool in pools for curve in pool.curves()),
         calibration=tuple(curve for pool in pools for curve in pool.calibration()),

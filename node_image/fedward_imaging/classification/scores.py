@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from typing import Any
 
@@ -16,16 +17,22 @@ from fedward_protocol.classifier import logit_counts, scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
+_log = logging.getLogger(__name__)
+
 
 def score_cases(logits: Sequence[Floats], examples: Sequence[Example[Any]], plan: Plan) -> fedward.Scores:
     """Return AUC, accuracy and log loss, given each case's logits. A case counts for the targets that it has.
 
     Raises:
-        RefusedError: TRAINING_FAILED if a logit is not finite.
+        RefusedError: TRAINING_FAILED if a logit is not finite, unless the scores leave with noise.
     """
     if not examples:
         return fedward.Scores(CaseScores([], [], {"accuracy": [], "log_loss": []}, [], [], []))
     stacked = np.stack(logits)
+    if plan.evaluation.noise and not np.isfinite(stacked).all():
+        # A chosen model could overflow for one patient only, whom an error would then reveal.
+        _log.warning("the model's output is not finite for some cases and counts as zero; lower training.optimizer.lr")
+        stacked = np.where(np.isfinite(stacked), stacked, 0)
     if not np.isfinite(stacked).all():
         raise RefusedError(Reason.TRAINING_FAILED, "the model's output is not finite; lower training.optimizer.lr")
     counts = logit_counts(plan.data)

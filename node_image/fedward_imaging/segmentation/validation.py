@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import math
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -18,9 +19,12 @@ from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_p
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.region_metrics import metric_names
 
 _TEST_TOLERANCE_MM = 1.0
+
+_log = logging.getLogger(__name__)
 
 
 def evaluate(
@@ -48,10 +52,20 @@ def score_cases(
         evaluation = evaluation.model_copy(update={"surface_tolerance": _TEST_TOLERANCE_MM})
         plan = plan.model_copy(update={"evaluation": evaluation})
     rows = []
-    for item in cases:
+    for item, (_, patient) in zip(cases, names, strict=True):
         if task.stopped:
             break
-        rows.append(score_case(network, item(), plan, ballot))
+        if ballot:
+            ballot.patient = patient
+        case = item()
+        try:
+            rows.append(score_case(network, case, plan, ballot))
+        except RefusedError as refused:
+            if evaluation.noise is None or refused.reason is not Reason.TRAINING_FAILED:
+                raise
+            # A chosen model could overflow for one patient only, whom an error would then reveal.
+            _log.warning("a case has no score: %s", refused)
+            rows.append({})
         task.progress(len(rows) / len(cases), stage="evaluate")
     possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}

@@ -9,6 +9,9 @@ from typing import Any
 
 from fedward_node.gateway.ledger import Ledger
 
+_SCORES = -1
+"""A job's noisy scores count as one more round."""
+
 _log = logging.getLogger(__name__)
 
 
@@ -17,9 +20,15 @@ def count_uncharged(ledger: Ledger, records: Iterable[Mapping[str, Any]]) -> int
 
     An update is charged before it is recorded, so the ledger is never behind unless it was replaced.
     """
-    updates = (record["facts"] for record in records if record["event"] == "update")
-    # Earlier records are of updates that were charged without their job and round.
-    sent = {(each["dataset"], each["job_uid"], each["round"]) for each in updates if "reported_epsilon" in each}
+    sent = set()
+    scored_jobs = ledger.scored_jobs()
+    for record in records:
+        facts = record["facts"]
+        # Earlier records are of updates that were charged without their job and round.
+        if record["event"] == "update" and "reported_epsilon" in facts:
+            sent.add((facts["dataset"], facts["job_uid"], facts["round"]))
+        if "scores_epsilon" in facts and facts["job_uid"] not in scored_jobs:
+            sent.add((facts["dataset"], facts["job_uid"], _SCORES))
     missing = Counter(dataset for dataset, _, _ in sent - ledger.rounds())
     for dataset, count in missing.items():
         _log.error(

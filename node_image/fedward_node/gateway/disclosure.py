@@ -40,7 +40,7 @@ def _audited(event: str, *facts: str) -> Audited:
     return Audited(event, facts)
 
 
-_SUMMARIES = ("moments", "gains", "histograms")
+_SUMMARIES = ("moments", "gains", "histograms", "noisy")
 
 RULES: Mapping[str, Rule | Audited] = {
     "Hello.job": Rule.CHOSEN,

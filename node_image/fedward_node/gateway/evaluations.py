@@ -16,6 +16,7 @@ from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
 from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
@@ -144,8 +145,8 @@ def metric_facts(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, JsonValue]:
     return {name: [mean.sum, mean.count] for name, mean in sorted(metrics.items())}
 
 
-def summary_facts(leaving: Report) -> dict[str, JsonValue]:
-    """Return every number of a message's summaries as fields of its audit record."""
+def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonValue]:
+    """Return every number of a message's summaries as fields of its audit record, and the ε of noisy ones."""
     found = Summaries.read(leaving.summaries)
     facts: dict[str, JsonValue] = {
         "moments": {name: list(astuple(each)) for name, each in found.moments.items()},
@@ -155,7 +156,15 @@ def summary_facts(leaving: Report) -> dict[str, JsonValue]:
             for name, each in found.histograms.items()
         },
     }
+    if found.noisy:
+        facts["noisy"] = {"means": _noisy_facts(found.noisy.means), "classes": _noisy_facts(found.noisy.classes)}
+    if found.noisy and plan and plan.evaluation.noise:
+        facts |= {"scores_epsilon": plan.evaluation.noise.epsilon, "scores_delta": plan.evaluation.noise.delta}
     return {name: value for name, value in facts.items() if value}
+
+
+def _noisy_facts(sums: Mapping[str, NoisySums]) -> JsonValue:
+    return {name: {"values": list(each.values), "deviation": each.deviation} for name, each in sums.items()}
 
 
 def _group_facts(group: Group) -> JsonValue:

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import math
 import sqlite3
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from itertools import chain
 from pathlib import Path
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost
 from fedward_node.gateway.migration import copy_ledger
 from fedward_protocol.job_token import Budget, JobToken, PatientBudget
+from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.reasons import Reason, RefusedError
 
 _SCHEMA_VERSION = 2
@@ -42,6 +43,20 @@ _ANSWERS_SCHEMA = """
 CREATE TABLE IF NOT EXISTS answers (dataset TEXT PRIMARY KEY, total REAL NOT NULL, squares REAL NOT NULL) STRICT
 """
 """From version 1: the part of `pure` that is the ε of svt's single values, and the sum of their squares."""
+_SCORES_SCHEMA = """
+CREATE TABLE IF NOT EXISTS scores (
+    dataset TEXT NOT NULL,
+    job TEXT NOT NULL,
+    plan TEXT NOT NULL,
+    is_test INTEGER NOT NULL,
+    model TEXT NOT NULL,
+    epsilon REAL NOT NULL,
+    delta REAL NOT NULL,
+    released BLOB NOT NULL,
+    PRIMARY KEY (plan, is_test, model)
+) STRICT
+"""
+"""Noisy scores. `epsilon` and `delta` are those of all scores of the plan together."""
 _LOCK_TIMEOUT_S = 30.0
 
 
@@ -65,7 +80,7 @@ class Ledger:
                 raise RefusedError(Reason.FILTER_FAILED, detail)
             if version == 1:
                 connection.execute("ALTER TABLE release RENAME TO release_1")
-            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA):
+            for schema in (_SCHEMA, _REPORTED_SCHEMA, _ANSWERS_SCHEMA, _SCORES_SCHEMA):
                 connection.execute(schema)
             if version == 1:
                 copy_ledger(connection)
@@ -141,20 +156,54 @@ class Ledger:
             reported = _charge_reported(connection, token.dataset, update, *loss, token.patient_budget)
             return _charge(connection, token.dataset, release, cost, token.budget), reported
 
+    def charge_scores(
+        self, token: JobToken, noise: NoisyScores, model: str, drawn: bytes, *, is_test: bool
+    ) -> bytes | None:
+        """Record noisy scores before they leave. The first ones of a job spend the ε of all.
+
+        Args:
+            token: names job, data set and budget.
+            noise: the job's guarantee.
+            model: digest of the evaluated model.
+            drawn: the scores with new noise.
+            is_test: whether they are of the test patients.
+
+        Returns:
+            What may leave: the scores that were recorded first for this model. None if the guarantee covers no more.
+
+        Raises:
+            RefusedError: as for `charge`.
+        """
+        with self._transaction() as connection:
+            query = "SELECT model, released FROM scores WHERE (plan, is_test) = (?, ?)"
+            recorded: dict[str, bytes] = dict(connection.execute(query, (token.plan_digest, is_test)))
+            if model in recorded or len(recorded) >= noise.releases(is_test=is_test):
+                return recorded.get(model)
+            row = (token.dataset, token.job.uid, token.plan_digest, is_test, model, noise.epsilon, noise.delta, drawn)
+            connection.execute("INSERT INTO scores VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
+            _check_patient_budget(connection, token.dataset, token.patient_budget)
+            return drawn
+
     def spent(self, dataset: str, delta: float = DEFAULT_DELTA) -> float | None:
         """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
         with self._transaction() as connection:
             return _spent(connection, dataset, delta)
 
     def reported(self, dataset: str) -> float:
-        """Return the ε of a patient in all jobs, as trainers reported it; 0 if they reported none."""
+        """Return the ε of a patient in all jobs, of noisy scores and as trainers reported it; 0 without either."""
         with self._transaction() as connection:
             return _reported(connection, dataset)[0]
 
     def datasets(self) -> list[str]:
         """Return the data sets of which something was released."""
+        query = "SELECT dataset FROM release UNION SELECT dataset FROM scores ORDER BY dataset"
         with self._transaction() as connection:
-            return [name for (name,) in connection.execute("SELECT DISTINCT dataset FROM release ORDER BY dataset")]
+            return [name for (name,) in connection.execute(query)]
+
+    def scored_jobs(self) -> set[str]:
+        """Return the jobs whose noisy scores were charged."""
+        with self._transaction() as connection:
+            return {job for (job,) in connection.execute("SELECT job FROM scores")}
 
     def rounds(self) -> set[tuple[str, str, int]]:
         """Return data set, job and round of every charged update."""
@@ -226,17 +275,23 @@ def _charge_reported(
         "WHERE (dataset, job, round) = (?1, ?2, ?3)",
         (dataset, *update, epsilon, delta),
     )
+    if insertion.rowcount:
+        _check_patient_budget(connection, dataset, budget)
+    return _reported(connection, dataset)[0]
+
+
+def _check_patient_budget(connection: sqlite3.Connection, dataset: str, budget: PatientBudget | None) -> None:
+    if budget is None:
+        return
+    query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
+    if connection.execute(query, (dataset,)).fetchone()[0]:
+        detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
+        raise RefusedError(Reason.BUDGET_SPENT, detail)
     spent, spent_delta = _reported(connection, dataset)
-    if insertion.rowcount and budget is not None:
-        query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
-        if connection.execute(query, (dataset,)).fetchone()[0]:
-            detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
-            raise RefusedError(Reason.BUDGET_SPENT, detail)
-        if spent > budget.epsilon or spent_delta > budget.delta:
-            detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
-            detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
-            raise RefusedError(Reason.BUDGET_SPENT, detail)
-    return spent
+    if spent > budget.epsilon or spent_delta > budget.delta:
+        detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
+        detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
+        raise RefusedError(Reason.BUDGET_SPENT, detail)
 
 
 def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float | None:
@@ -264,8 +319,23 @@ def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, floa
         if not series or series[-1].is_restarted_by(epsilon):
             series.append(_Series(first=epsilon))
         series[-1].add(epsilon, delta)
-    every = list(chain.from_iterable(jobs.values()))
-    return math.fsum(each.epsilon for each in every), math.fsum(each.delta for each in every)
+    trained: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
+    for (job, _), series in jobs.items():
+        trained[job] += [(each.epsilon, each.delta) for each in series]
+    scored: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
+    query = "SELECT DISTINCT job, plan, epsilon, delta FROM scores WHERE dataset = ?"
+    for job, _, epsilon, delta in connection.execute(query, (dataset,)):
+        scored[job].append((epsilon, delta))
+    # In one job a patient trains or is held out, and may have the other part in the next job.
+    losses = []
+    for job in {*trained, *scored}:
+        training, scores = _total(trained[job]), _total(scored[job])
+        losses.append((max(training[0], scores[0]), max(training[1], scores[1])))
+    return _total(losses)
+
+
+def _total(losses: Sequence[tuple[float, float]]) -> tuple[float, float]:
+    return math.fsum(epsilon for epsilon, _ in losses), math.fsum(delta for _, delta in losses)
 
 
 @dataclass(slots=True)

@@ -11,6 +11,7 @@ from fedward_node.gateway.audit import JobAudit
 from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
+from fedward_node.gateway.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.terms import terms_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -57,7 +58,9 @@ class Outgoing:
         audit: JobAudit,
         metrics: JobMetrics,
         cohorts: Cohorts | None,
+        noisy: NoisyReleases | None = None,
     ) -> None:
+        self._noisy = noisy
         self._cohorts = cohorts
         self._token = token
         self._plan = plan
@@ -87,7 +90,7 @@ class Outgoing:
         hello = egress.hello(received, self._token.min_cases)
         if self._allowance.is_masked or is_small_group(self._patients("training"), self._token.min_cases):
             hello.training_cases = 0
-        if is_small_group(self._patients("validation"), self._token.min_cases):
+        if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
             hello.validation_cases = 0
         cases = {name: getattr(hello, name) for name in ("training_cases", "validation_cases", "skipped_cases")}
         await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
@@ -116,12 +119,15 @@ class Outgoing:
         if self._allowance.is_masked:
             # The first step's share of all steps would reveal the number of training cases.
             progress.fraction = round(progress.fraction, 1)
+        if self._allowance.noise and progress.stage == "evaluate":
+            progress.fraction = 0.0  # it would count the held-out cases
         self._metrics.show_progress(received)
         if not self._progress_limit.take():
             return pb.SiteMessage(heartbeat=pb.Heartbeat())
         return pb.SiteMessage(progress=progress)
 
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
+        cases = take_cases(received, self._allowance)
         evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
         patients = self._patients("test" if evaluation.test else "validation")
         evaluations.release(received, evaluation, self._token, self._plan, patients)
@@ -132,6 +138,9 @@ class Outgoing:
             _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
             return None
         self._request = None
+        if cases is not None and self._noisy is not None:
+            model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
+            await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
         await self._audit.write(
             "evaluation",
             self._token,
@@ -140,7 +149,7 @@ class Outgoing:
             split="test" if evaluation.test else "validation",
             seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
-            **evaluations.summary_facts(evaluation),
+            **evaluations.summary_facts(evaluation, self._plan),
         )
         self._metrics.evaluations.inc()
         if not evaluation.test:

@@ -26,6 +26,7 @@ from fedward_node.gateway.evaluations import metric_facts as metric_facts  # its
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
+from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.outgoing import Outgoing
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -263,7 +264,9 @@ class Session:
         metrics: JobMetrics,
         deliver: Deliver | None = None,
         cohorts: Cohorts | None = None,
+        noisy: NoisyReleases | None = None,
     ) -> None:
+        self._noisy = noisy
         self._cohorts = cohorts
         self._deliver = deliver
         self._token, self._plans, self._masking, self._audit, self._metrics = token, plans, masking, audit, metrics
@@ -282,7 +285,9 @@ class Session:
             plan = self._plans.add(self._token, received.plan)
             self._metrics.score = plan.evaluation.metric
             self._metrics.most_metrics = plan.evaluation.most_metrics
-            outgoing = Outgoing(self._token, plan, self._plans.splits, self._audit, self._metrics, self._cohorts)
+            outgoing = Outgoing(
+                self._token, plan, self._plans.splits, self._audit, self._metrics, self._cohorts, self._noisy
+            )
             hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)
             try:

@@ -23,6 +23,7 @@ from fedward_node.gateway.delivery import Deliveries
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.model_store import ModelStore
+from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
 from fedward_node.gateway.submission import Submissions, SubmitContext
 from fedward_protocol import logs, rpc
@@ -92,6 +93,7 @@ class Gateway:
         self._aggregators = Aggregators(certificates.current)
         self._masking = Masking(state / "masking", certificates.current)
         self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
+        self._noisy = NoisyReleases(state, metrics)
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -148,6 +150,7 @@ class Gateway:
                 self._metrics.of(token.job),
                 self._deliveries.deliver,
                 self._cohorts,
+                self._noisy,
             )
             async with self._aggregators.connect(token, for_session=True) as channel:
                 self._outages.pop(token.job.uid, None)

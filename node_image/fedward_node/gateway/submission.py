@@ -33,6 +33,7 @@ from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.masking import MaskedUpdate, Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.migration import adopt_release
+from fedward_node.gateway.noisy_scores import NoisyReleases, take_cases
 from fedward_node.gateway.quota import Quota
 from fedward_node.gateway.receiving import STALL_S, IncomingUpdate, SubmitContext
 from fedward_node.gateway.relay import check_sender, check_training_size
@@ -113,6 +114,7 @@ class Submissions:
         self._key = load_key(state / "noise.key")
         self._ledger = Ledger(state / "ledger.db")
         self._quota = Quota(state)
+        self._noisy = NoisyReleases(state, metrics)
         self._masking, self._audit, self._metrics = masking, audit, metrics
         self._layouts: dict[tuple[str, int], Layout] = {}
         self._relayed: dict[str, IncomingUpdate] = {}
@@ -141,14 +143,21 @@ class Submissions:
         if not isinstance(part, pb.UpdatePart) or part.WhichOneof("body") != "header":
             raise RefusedError(Reason.MALFORMED, "the first message of the stream is not a header")
         check_sender(token, part.header.job, part.header.site)
+        allowance = Allowance.of_token(token, plan)
+        cases = take_cases(part.header.report, allowance)
         header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
         validated = self._cohorts.patients(token, "validation") if self._cohorts else 0
         evaluations.release(part.header.report, header.report, token, plan, validated)
         loss = egress.privacy_loss(part.header)
-        if not Allowance.of_token(token, plan).has_updates:
+        if not allowance.has_updates:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
         check_training_size(token, max(header.samples, 1), self._cohorts)
         self._apply_quota(token, plan, header)
+        if allowance.noise and plan.training.differential_privacy:
+            header.report.train_loss = math.nan
+        if cases is not None:
+            model = pb.ModelRef(round=max(header.round, 1) - 1, digest=header.model_digest)
+            await self._noisy.add(header.report, cases, token, plan, model, validated)
 
         submission = _Submission(token, plan, header, loss, context, channel)
         if plan.aggregation.is_secure:
@@ -283,7 +292,7 @@ class Submissions:
             loss=report.train_loss if math.isfinite(report.train_loss) else None,
             seconds=[report.fetch_seconds, report.evaluate_seconds, report.train_seconds],
             metrics=evaluations.metric_facts(report.metrics),
-            **evaluations.summary_facts(report),
+            **evaluations.summary_facts(report, submission.plan),
             filters=list(release.filters),
             # Null without a guarantee; an ε of 0 would be the strongest one.
             epsilon=release.epsilon or None,

@@ -7,12 +7,16 @@ import logging
 from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 
+import numpy as np
+
 from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.program import Result
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC, metric_name
+from fedward_protocol.privacy.score_noise import noisy_metrics
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.means import Moments, summarise
 from fedward_protocol.scores.estimates.roc import auc_difference
 from fedward_protocol.scores.summaries import Summaries
@@ -20,6 +24,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 TABLE = "cases.csv"
 """In the trainer's state folder."""
+_MOST_CASES_NBYTES = 4_000_000
+"""A message takes 4 MiB, enough for 350,000 cases of one class."""
 
 _log = logging.getLogger(__name__)
 
@@ -46,8 +52,12 @@ class Evaluations:
         if (scores := result.scores) is not None:
             path = self._path(model.digest, "test" if is_test else "validation")
             write_file(path, gzip.compress(scores.to_json().encode(), compresslevel=1))
-            moments = _moments(scores.values, scores.patients, result.metrics)
-            evaluation.summaries.CopyFrom(Summaries(moments, scores.histograms()).message())
+            if self._plan.evaluation.noise:
+                cases = single_cases(scores, noisy_metrics(self._plan, is_test=is_test))
+                evaluation.summaries.CopyFrom(pb.Summaries(cases=cases))
+            else:
+                moments = _moments(scores.values, scores.patients, result.metrics)
+                evaluation.summaries.CopyFrom(Summaries(moments, scores.histograms()).message())
         return evaluation
 
     def scores(self, model_digest: bytes, split: str) -> CaseScores | None:
@@ -76,6 +86,28 @@ class Evaluations:
 
     def _path(self, model_digest: bytes, split: str) -> Path:
         return self._scores / f"{model_digest.hex()}.{split}.json.gz"
+
+
+def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
+    """Return what the gateway needs to bound each patient's part in noisy scores. It has no names.
+
+    Raises:
+        RefusedError: TRAINING_FAILED if it does not fit a message.
+    """
+    numbers = {patient: number for number, patient in enumerate(dict.fromkeys(scores.patients))}
+    cases = pb.SingleCases(patients=[numbers[patient] for patient in scores.patients])
+    for name, values in scores.values.items():
+        if metric_name(name) in metrics:
+            cases.metrics[metric_name(name)].values.extend(values)
+    for name, known in scores.predictions().items():
+        for columns, values_of_known in ((cases.probabilities, known.scores), (cases.labels, known.is_positive)):
+            column = np.full(len(scores.cases), np.nan)
+            column[known.patients] = values_of_known
+            columns[name].values.extend(column.tolist())
+    if cases.ByteSize() > _MOST_CASES_NBYTES:
+        detail = "the held-out cases times the classes exceed what the gateway takes; hold out fewer patients"
+        raise RefusedError(Reason.TRAINING_FAILED, detail)
+    return cases
 
 
 def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> dict[str, Moments]:

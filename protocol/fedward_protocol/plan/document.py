@@ -84,8 +84,8 @@ class Plan(Frozen):
     @property
     def validations(self) -> int:
         """The number of models that a site validates."""
-        rounds = (*range(0, self.rounds.count, self.evaluation.every), self.rounds.count)
-        return sum(map(self.validates, rounds))
+        planned = len(range(0, self.rounds.count, self.evaluation.every)) + 1
+        return planned if self.validates(0) else planned - 1
 
     @property
     def allowed_metrics(self) -> int:

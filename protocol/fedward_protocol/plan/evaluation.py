@@ -16,6 +16,10 @@ from fedward_protocol.scores.known_metrics import Direction
 MOST_METRICS = 64
 """The most metrics in one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
 
+SCORE_EPSILONS = (0.01, 100.0)
+"""The least and the largest ε of noisy scores."""
+MOST_SCORE_DELTA = 1e-4
+
 AUC = "auc"
 """The metric that the hub computes from the sites' histograms."""
 
@@ -54,8 +58,10 @@ def first_names(known: frozenset[str], reported: Iterable[str], most: int = MOST
 class ScoreNoise(Frozen):
     """Differential privacy for each validation and test patient."""
 
-    epsilon: Annotated[float, Field(ge=0.01, le=100, description="ε of all scores of the job together")]
-    delta: Annotated[float, Field(gt=0, le=1e-4, description="Their δ")] = 1e-5
+    epsilon: Annotated[
+        float, Field(ge=SCORE_EPSILONS[0], le=SCORE_EPSILONS[1], description="ε of all scores of the job together")
+    ]
+    delta: Annotated[float, Field(gt=0, le=MOST_SCORE_DELTA, description="Their δ")] = 1e-5
 
 
 class Evaluation(Frozen):

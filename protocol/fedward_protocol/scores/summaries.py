@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 
-from fedward_protocol.plan import is_metric_name
+from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.histograms import MOST_CELLS, MOST_CLASSES, Cell, Group, Histogram
 from fedward_protocol.scores.estimates.means import Moments
+from fedward_protocol.scores.estimates.noisy import NoisySummary
+from fedward_protocol.scores.estimates.noisy_sums import NoisySums
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -20,11 +22,13 @@ class Summaries:
         moments: the sums of each metric.
         histograms: the histogram of each class; an empty one was withheld.
         gains: each metric's sums for the delivered model minus the model that the site trained alone.
+        noisy: replaces all of these in a job with `evaluation.noise`.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
     histograms: Mapping[str, Histogram] = field(default_factory=dict)
     gains: Mapping[str, Moments] = field(default_factory=dict)
+    noisy: NoisySummary = field(default_factory=NoisySummary)
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -33,6 +37,7 @@ class Summaries:
             {name: _moments(each) for name, each in sorted(message.moments.items())},
             {name: _histogram(each) for name, each in sorted(message.histograms.items())},
             {name: _moments(each) for name, each in sorted(message.gains.items())},
+            NoisySummary(_noisy(message.noisy_means), _noisy(message.noisy_classes)),
         )
 
     def message(self) -> pb.Summaries:
@@ -41,6 +46,8 @@ class Summaries:
             moments={name: pb.Moments(**asdict(each)) for name, each in self.moments.items()},
             histograms={name: pb.Histogram(**asdict(each)) for name, each in self.histograms.items()},
             gains={name: pb.Moments(**asdict(each)) for name, each in self.gains.items()},
+            noisy_means={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.means.items()},
+            noisy_classes={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.classes.items()},
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
@@ -50,14 +57,18 @@ class Summaries:
             RefusedError: BAD_METRICS.
         """
         cells = sum(len(each.positive.cells) + len(each.negative.cells) for each in self.histograms.values())
-        if len(self.histograms) > MOST_CLASSES or cells > MOST_CELLS:
+        classes = {*self.histograms, *self.noisy.classes}
+        if len(classes) > MOST_CLASSES or cells > MOST_CELLS:
             raise RefusedError(Reason.BAD_METRICS, f"histograms take {MOST_CLASSES} classes and {MOST_CELLS} cells")
         # Unlike a metric's name, that of a class may begin with a digit.
-        if not all(is_metric_name(f"c{name}") for name in self.histograms):
+        if not all(is_metric_name(f"c{name}") for name in classes):
             raise RefusedError(Reason.BAD_METRICS, "a class with an invalid name")
         if not {*self.moments, *self.gains} <= set(metrics):
             raise RefusedError(Reason.BAD_METRICS, "sums of a metric that is not reported")
+        if len(self.noisy.means) > MOST_METRICS or not all(map(is_metric_name, self.noisy.means)):
+            raise RefusedError(Reason.BAD_METRICS, "noisy sums of too many metrics, or of one with an invalid name")
         try:
+            self.noisy.check()
             for moments in (*self.moments.values(), *self.gains.values()):
                 moments.check()
             for histogram in self.histograms.values():
@@ -68,6 +79,10 @@ class Summaries:
 
 def _moments(message: pb.Moments) -> Moments:
     return Moments(message.patients, message.cases, message.sum, message.squares, message.cubes)
+
+
+def _noisy(messages: Mapping[str, pb.NoisySums]) -> dict[str, NoisySums]:
+    return {name: NoisySums(tuple(each.values), each.deviation) for name, each in sorted(messages.items())}
 
 
 def _histogram(message: pb.Histogram) -> Histogram:

@@ -10,6 +10,7 @@ import math
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from statistics import fmean
+from typing import TypeVar
 
 import numpy as np
 from numpy.typing import ArrayLike
@@ -28,6 +29,8 @@ from fedward_protocol.scores.estimates.predictions import Floats, by_class, shar
 
 _BINS = 2 * LAST_BIN + 1
 _CURVE_POINTS = 200
+
+_Values = TypeVar("_Values", float, Floats)
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,6 +222,12 @@ def _order_variance(cell: Cell, others: Floats) -> float:
     return cell.cases * float(between_bins + within_bins)
 
 
+def hanley_variance(auc: _Values, positives: float, negatives: float) -> _Values:
+    """Return Hanley and McNeil's variance of a measured AUC, in Newcombe's symmetric form, given the true one."""
+    shared = ((positives + negatives) / 2 - 1) * ((1 - auc) / (2 - auc) + auc / (1 + auc))
+    return auc * (1 - auc) * (1 + shared) / (positives * negatives)
+
+
 def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
     """Return the true AUC, towards `end`, that the measured one just allows under Hanley and McNeil's variance."""
     positives = pool.positive.effective_cases
@@ -226,9 +235,7 @@ def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
     allowed = auc
     for _ in range(40):
         middle = (allowed + end) / 2
-        shared = ((positives + negatives) / 2 - 1) * ((1 - middle) / (2 - middle) + middle / (1 + middle))
-        variance = middle * (1 - middle) * (1 + shared) / (positives * negatives)
-        if (middle - auc) ** 2 <= Z**2 * variance:
+        if (middle - auc) ** 2 <= Z**2 * hanley_variance(middle, positives, negatives):
             allowed = middle
         else:
             end = middle

@@ -15,7 +15,10 @@ COVERED_AS_A_WHOLE = {
     "JobRef": {"uid", "attempt"},
     "VersionRange": {"lowest", "highest"},
     "MeanMetric": {"sum", "count"},
-    "Summaries": {"moments", "histograms", "gains"},
+    "Summaries": {"moments", "histograms", "gains", "noisy_means", "noisy_classes", "cases"},
+    "NoisySums": {"values", "deviation"},
+    "SingleCases": {"patients", "metrics", "probabilities", "labels"},  # never leave; see test_noisy_scores.py
+    "Column": {"values"},
     "Moments": {"patients", "cases", "sum", "squares", "cubes"},
     "Histogram": {"positive", "negative", "auc"},
     "Group": {"cells", "correct", "design_effect"},
@@ -58,7 +61,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
     await call.write(pb.SiteMessage(failure=pb.Refusal(reason="TrainingFailed")))
     await hub.receive("failure")
     call.cancel()
-    empty = {"moments", "gains", "histograms"}  # recorded if there are any; see test_evaluations.py
+    empty = {"moments", "gains", "histograms", "noisy"}  # recorded if there are any; see test_evaluations.py
     for rule in RULES.values():
         if isinstance(rule, Audited):
             assert set(rule.facts) - empty <= site.audit.of(rule.event)[0].keys()

@@ -1,0 +1,180 @@
+"""Release the scores of a job with `evaluation.noise`: bound each patient's part, add noise, and charge the ledger.
+
+The trainer sends the scores of single cases, without names. They are neither stored nor passed on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import secrets
+from collections.abc import Mapping
+from pathlib import Path
+
+import numpy as np
+
+from fedward_node.gateway.disclosure import Allowance
+from fedward_node.gateway.evaluations import Report
+from fedward_node.gateway.ledger import Ledger
+from fedward_node.gateway.metrics import Metrics
+from fedward_node.noise import Random
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.privacy.score_noise import noisy_metrics
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.scores.estimates.noisy import NoisySummary
+from fedward_protocol.scores.estimates.noisy_sums import (
+    MEAN_ENTRIES,
+    NoisySums,
+    class_contributions,
+    mean_contributions,
+)
+from fedward_protocol.scores.estimates.predictions import Floats
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+_DIGITS = 3
+"""Rounding removes the low bits, from which floating-point noise could be told apart (Mironov, 2012)."""
+
+_log = logging.getLogger(__name__)
+
+
+def take_cases(received: Report, allowance: Allowance) -> pb.SingleCases | None:
+    """Remove what may not leave exactly from a trainer's message, and return its cases if they may leave with noise.
+
+    Call it before any check of the message: a refusal that depends on a score would reveal it.
+    """
+    if allowance.has_scores and allowance.noise is None:
+        return None
+    cases = pb.SingleCases()
+    cases.CopyFrom(received.summaries.cases)
+    has_cases = received.summaries.HasField("cases")
+    received.ClearField("metrics")
+    received.ClearField("summaries")
+    if allowance.noise is not None:
+        # A duration depends on the patients' scans, on what the model finds in them, and on the sizes of batches.
+        received.ClearField("evaluate_seconds")
+        if isinstance(received, pb.UpdateReport):
+            received.ClearField("train_seconds")
+    return cases if has_cases and allowance.has_scores else None
+
+
+def noisy_summary(
+    cases: pb.SingleCases, plan: Plan, deviation: float, random: Random, *, is_test: bool
+) -> NoisySummary:
+    """Return the noisy sums of an evaluation. The plan alone decides which there are.
+
+    Args:
+        cases: the trainer's.
+        plan: the job.
+        deviation: of the noise on a sum that has the whole budget of this evaluation.
+        random: draws the noise.
+        is_test: whether these are the test patients.
+
+    Raises:
+        RefusedError: BAD_METRICS; a column has not one value for each case.
+    """
+    patients = np.array(cases.patients, np.intp)
+
+    def column(columns: Mapping[str, pb.SingleCases.Column], name: str) -> Floats:
+        values = np.array(columns[name].values) if name in columns else np.full(len(patients), np.nan)
+        if len(values) != len(patients):
+            raise RefusedError(Reason.BAD_METRICS, "the scores of single cases have different lengths")
+        return values
+
+    def noisy(contributions: Floats, share: float) -> NoisySums:
+        # The guarantee rests on this bound alone, not on how the contributions were computed.
+        lengths = np.linalg.norm(contributions, axis=1, keepdims=True)
+        total = np.sum(contributions / np.maximum(lengths, 1), axis=0)
+        own_deviation = deviation / math.sqrt(share)
+        values = np.round(total + own_deviation * random.normal(len(total)), _DIGITS)
+        return NoisySums(tuple(values.tolist()), own_deviation)
+
+    first, *others = noisy_metrics(plan, is_test=is_test)
+    if first == AUC:
+        names = [each.key for each in scored_classes(plan.data.targets or ())]
+        classes = {}
+        for name in names:
+            contributions = class_contributions(column(cases.probabilities, name), column(cases.labels, name), patients)
+            classes[name] = noisy(contributions, 1 / len(names))
+        return NoisySummary(classes=classes)
+    # The metric that selects the model gets half of the budget, or all of it.
+    shares = {first: 1 / 2 if others else 1.0} | {name: 1 / 2 / len(others) for name in others}
+    means = {
+        name: noisy(mean_contributions(column(cases.metrics, name), patients), share) for name, share in shares.items()
+    }
+    return NoisySummary(means=means)
+
+
+class NoisyReleases:
+    """Draws the noise of each model's scores once. A repeated evaluation gets the same numbers, even of other data."""
+
+    def __init__(self, state: Path, metrics: Metrics) -> None:
+        self._ledger = Ledger(state / "ledger.db")
+        self._metrics = metrics
+
+    async def add(
+        self, leaving: Report, cases: pb.SingleCases, token: JobToken, plan: Plan, model: pb.ModelRef, patients: int
+    ) -> None:
+        """Charge the ledger, and put the noisy scores into a message that has none, if the budget allows.
+
+        Args:
+            leaving: the message as `egress` has rebuilt it.
+            cases: from `take_cases`.
+            token: has the hospital's limits and budget.
+            plan: the job.
+            model: that was evaluated.
+            patients: on whom, according to the job's cohort; 0 if that is not known.
+
+        Raises:
+            RefusedError: BAD_METRICS; FILTER_FAILED or STORAGE_FULL if the ledger cannot be written.
+        """
+        allowance = Allowance.of_token(token, plan)
+        noise = allowance.noise
+        assert noise is not None
+        is_test = isinstance(leaving, pb.Evaluation) and leaving.test
+        is_untrained = model.round == 0 and not plan.validates(0)
+        if is_untrained or is_small_group(patients or len(set(cases.patients)), token.min_cases):
+            return
+
+        def charge() -> bytes | None:
+            random = Random(secrets.token_bytes(32))
+            summary = noisy_summary(cases, plan, noise.deviation(is_test=is_test), random, is_test=is_test)
+            drawn = Summaries(noisy=summary).message().SerializeToString()
+            stored = self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
+            dataset = token.dataset
+            self._metrics.show_spent(dataset, self._ledger.spent(dataset), self._ledger.reported(dataset))
+            return stored
+
+        try:
+            stored = await asyncio.to_thread(charge)
+        except RefusedError as refused:
+            if refused.reason is not Reason.BUDGET_SPENT:
+                raise
+            # The site stays in the job, so that it still receives the model.
+            _log.warning("dropped the scores: %s", refused)
+            self._metrics.refused(token.job, refused.reason)
+            return
+        if stored is None:
+            _log.warning("dropped the scores of an evaluation that the plan's ε does not include")
+            return
+        summary = _within(Summaries.read(pb.Summaries.FromString(stored)).noisy, allowance, plan, is_test=is_test)
+        if summary:
+            leaving.summaries.CopyFrom(Summaries(noisy=summary).message())
+        for name, (value, count) in summary.scores().items():
+            leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
+
+
+def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test: bool) -> NoisySummary:
+    """Apply the limits of the policy's `privacy.evaluation`."""
+    names = noisy_metrics(plan, is_test=is_test)[: allowance.most_metrics]
+    entries = MEAN_ENTRIES if allowance.has_moments else MEAN_ENTRIES - 1
+    means = {
+        name: NoisySums(each.values[:entries], each.deviation) for name, each in summary.means.items() if name in names
+    }
+    has_classes = AUC in names and len(summary.classes) <= allowance.most_classes
+    return NoisySummary(means, summary.classes if has_classes else {})

@@ -1,0 +1,55 @@
+"""Let the ε of a private job cover its scores."""
+
+from __future__ import annotations
+
+import math
+
+from fedward_autoconfig.draft import Draft
+from fedward_protocol.plan import Data, DifferentialPrivacy, ScoreNoise, Training, metric_name
+from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
+from fedward_protocol.privacy.gaussian import gaussian_epsilon
+from fedward_protocol.privacy.score_noise import can_have_noise
+from fedward_protocol.tasks import BuiltInTask
+
+
+def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
+    """Choose `evaluation.noise`, and with it `evaluation.every`, once the rounds are known.
+
+    Args:
+        draft: the job.
+        task: its built-in task.
+        patients: the training patients of the largest site.
+    """
+    if draft.is_private and _can_add_noise(draft, task):
+        private = DifferentialPrivacy.model_validate(draft.get("training.differentialPrivacy"))
+        delta = min(private.delta, MOST_SCORE_DELTA)
+        epsilon = private.target_epsilon or gaussian_epsilon(_least_mu(draft, task, patients), delta)
+        if private.target_epsilon is None:
+            epsilon = math.floor(100 * epsilon) / 100
+        noise = ScoreNoise(epsilon=min(max(epsilon, SCORE_EPSILONS[0]), SCORE_EPSILONS[1]), delta=delta)
+        reason = "held-out patients do not train, so the ε of training can cover their scores too"
+        draft.choose("evaluation.noise", noise.model_dump(), reason)
+    if draft.get("evaluation.noise") is not None and draft.get("rounds.patience") is None:
+        reason = "each further validation would add noise to all of them"
+        draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
+
+
+def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
+    """Return whether all sites can read the setting, and the job's metric can leave with noise."""
+    metric = metric_name(draft.get("evaluation.metric") or task.default_metric)
+    regions = tuple(Data.model_validate(draft.get("data")).regions or ())
+    is_trained = bool(draft.get("rounds.count") or draft.get("model.initial"))
+    return is_trained and can_have_noise(task, metric, regions) and not draft.has_sites_of_0_3
+
+
+def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:
+    """Return about the μ of training with a fixed noise where it is least: at the largest site."""
+    training = Training.model_validate(draft.get("training"))
+    assert training.differential_privacy is not None
+    multiplier = training.differential_privacy.noise_multiplier
+    assert multiplier is not None
+    rounds: int = max(1, draft.get("rounds.count"))
+    if task.shares_noise:
+        return math.sqrt(rounds) / multiplier
+    steps = training.local_steps or training.local_epochs * math.ceil(patients / training.batch_size)
+    return min(1.0, training.batch_size / patients) * math.sqrt(steps * rounds) / multiplier

@@ -1,0 +1,91 @@
+"""Scores as sums over patients, to which one patient adds a vector of length at most 1, whatever the model predicts.
+
+A gateway adds Gaussian noise to these sums. They add up over sites, and `noisy` estimates scores from them.
+
+A mean has three entries: the number of patients, the sum of their scores, and that of the squares. A class has, for its
+cases and then for the others, the number of patients and how many more lie above each of `THRESHOLDS` than below.
+Each patient is in all entries of a group, not in one cell of a histogram, so most of the noise cancels in the AUC.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_protocol.scores.estimates.predictions import Floats
+
+_STEPS = (0.2, 0.45, 0.75, 1.15, 1.65, 2.3, 3.2, 4.6)
+LOGITS = np.array([*(-step for step in reversed(_STEPS)), 0.0, *_STEPS])
+THRESHOLDS = 1 / (1 + np.exp(-LOGITS))
+"""Probabilities from 0.01 to 0.99, closest around 0.5. They are the same for all data, so they reveal nothing."""
+
+# The squares of a patient's entries add up to at most 1.
+COUNT_WEIGHT = math.sqrt(1 / 4)
+SCORE_WEIGHT = math.sqrt(1 / 2)
+SQUARE_WEIGHT = math.sqrt(1 / 4)
+THRESHOLD_WEIGHT = math.sqrt(3 / 4 / len(THRESHOLDS))
+
+MEAN_ENTRIES = 3
+GROUP_ENTRIES = 1 + len(THRESHOLDS)
+
+_LARGEST = 1e12
+
+
+@dataclass(frozen=True, slots=True)
+class NoisySums:
+    """The entries of a mean or a class, each with independent noise of this standard deviation."""
+
+    values: tuple[float, ...]
+    deviation: float
+
+    def __add__(self, other: NoisySums) -> NoisySums:
+        # A site's policy can withhold the last entry of a mean.
+        values = tuple(own + added for own, added in zip(self.values, other.values, strict=False))
+        return NoisySums(values, math.hypot(self.deviation, other.deviation))
+
+    def check(self, *lengths: int) -> None:
+        """Raise ValueError unless the numbers are finite, and as many as one of `lengths`."""
+        if len(self.values) not in lengths:
+            raise ValueError(f"noisy sums have {len(self.values)} entries")
+        if not (all(abs(each) < _LARGEST for each in self.values) and 0 < self.deviation < _LARGEST):
+            raise ValueError("noisy sums are not finite, too large, or without noise")
+
+
+def mean_contributions(scores: Floats, patients: NDArray[np.intp]) -> Floats:
+    """Return (patients, `MEAN_ENTRIES`), from the mean of each patient's cases.
+
+    Args:
+        scores: from 0 to 1, (cases,); NaN for a case without this score.
+        patients: each case's patient.
+    """
+    is_known = ~np.isnan(scores)
+    centred = _by_patient(2 * np.clip(scores[is_known, None], 0, 1) - 1, patients[is_known])
+    return np.hstack(
+        [np.full_like(centred, COUNT_WEIGHT), SCORE_WEIGHT * centred, SQUARE_WEIGHT * (2 * centred**2 - 1)]
+    )
+
+
+def class_contributions(probabilities: Floats, labels: Floats, patients: NDArray[np.intp]) -> Floats:
+    """Return (patients, 2 × `GROUP_ENTRIES`). A patient's cases share that patient's weight equally.
+
+    Args:
+        probabilities: of the class, (cases,).
+        labels: 1 for a case of the class, 0 for another one, NaN if that is unknown.
+        patients: each case's patient.
+    """
+    is_known = np.isin(labels, (0, 1)) & ~np.isnan(probabilities)
+    sides = np.where(probabilities[is_known, None] >= THRESHOLDS, THRESHOLD_WEIGHT, -THRESHOLD_WEIGHT)
+    entries = np.hstack([np.full((len(sides), 1), COUNT_WEIGHT), sides])
+    is_positive = labels[is_known, None] == 1
+    return _by_patient(np.hstack([entries * is_positive, entries * ~is_positive]), patients[is_known])
+
+
+def _by_patient(rows: Floats, patients: NDArray[np.intp]) -> Floats:
+    """Return the mean of each patient's rows."""
+    _, owners, counts = np.unique(patients, return_inverse=True, return_counts=True)
+    sums = np.zeros((len(counts), rows.shape[1]))
+    np.add.at(sums, owners, rows)
+    return np.asarray(sums / counts[:, None])

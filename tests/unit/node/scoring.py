@@ -1,0 +1,56 @@
+"""Have a gateway release the scores of held-out patients, as a trainer agent and a hub do."""
+
+import secrets
+from types import SimpleNamespace
+
+import fedward
+from fedward_node.trainer.evaluations import Evaluations
+from fedward_protocol.plan import Data, Evaluation, Model, Network, Rounds, ScoreNoise, Target
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+DIAGNOSIS = Target(name="diagnosis", classes=("benign", "malignant"))
+MODEL = pb.ModelRef(round=1, digest=bytes(32))
+
+
+def new_job(site, epsilon=None, *, classifies=True, rounds=1, every=1, regions=None):
+    """Give a site another job, whose scores have noise if there is an `epsilon`."""
+    noise = ScoreNoise(epsilon=epsilon) if epsilon else None
+    targets = (DIAGNOSIS,) if classifies else None
+    changes = {
+        "job": site.plan.job.model_copy(update={"uid": secrets.token_hex(8)}),
+        "model": Model(task="classification" if classifies else None, network=Network()),
+        "data": Data(dataset="brats", test_fraction=0.2, targets=targets, regions=regions),
+        "rounds": Rounds(count=rounds, quorum=1, deadline_s=60, grace_s=0),
+        "evaluation": Evaluation(metric="auc" if classifies else "dice", every=every, noise=noise),
+    }
+    site.plan = site.plan.model_copy(update=changes)
+
+
+def classified(probabilities, labels, patients=None):
+    cases = [f"case-{number}" for number in range(len(labels))]
+    return fedward.classification(probabilities, labels, cases=cases, patients=patients or cases, classes=["malignant"])
+
+
+def trainers_evaluation(site, scores, model=MODEL, *, test=False):
+    result = SimpleNamespace(metrics=dict(scores), evaluate_s=1.5, scores=scores.single)
+    return Evaluations(site.folder / "trainer", site.plan).summarise(model, result, is_test=test)
+
+
+async def released(site, evaluation, /, **token):
+    """Return what the hub receives of an evaluation that it has requested; an empty one if that is nothing."""
+    job = pb.JobRef(uid=site.plan.job.uid, attempt=token.get("attempt", 1))
+    call = await site.connect(site.hello(job=job, training_cases=500), **token)
+    await site.hub.receive("hello")
+    model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
+    site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=model, test=evaluation.test)))
+    await call.read()
+    await call.write(pb.SiteMessage(evaluation=evaluation))
+    await call.write(pb.SiteMessage(heartbeat=pb.Heartbeat()))
+    message = await site.hub.received.get()
+    call.cancel()
+    return message.evaluation
+
+
+def noisy_of(report):
+    return Summaries.read(report.summaries).noisy
