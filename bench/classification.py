@@ -29,6 +29,7 @@ from sklearn.preprocessing import StandardScaler
 from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
 from bench.hospitals import hold_out_test_patients
+from bench.noisy_scores import cost_of_noise
 from bench.paper import read_plan
 from fedward_imaging.classification import head
 from fedward_imaging.classification.inference import FrozenFeatures
@@ -133,6 +134,7 @@ class Study:
             )
         features, classes = self._test_cases()
         scores = []
+        models = []
         for _ in range(DRAWS):
             model = head.first_head(features.shape[1], 1)
             for number in range(1, plan.rounds.count + 1):
@@ -142,8 +144,13 @@ class Study:
                 weights = [fit.patients for fit in fits]
                 model = {key: np.average([each[key] for each in submitted], 0, weights) for key in model}
             scores.append(roc_auc_score(classes, head.logits_of(features, model)[:, 0]))
+            models.append(model)
         yield Row(f"mean of {DRAWS} more draws of the noise", float(np.mean(scores)))
         yield Row("their standard deviation", float(np.std(scores, ddof=1)))
+        if sites is self.sites:
+            validation = [self._load(site, plan).validation for site in sites.values()]
+            test = [self._load(site, plan, is_external=True).test for site in self._tests]
+            yield from cost_of_noise(plan, models, validation, test)
 
     def simulated_sites(self) -> dict[str, Path]:
         """Deal the patients of all hospitals to equal sites."""
