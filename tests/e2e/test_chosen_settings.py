@@ -5,14 +5,20 @@ from __future__ import annotations
 import csv
 import hashlib
 import json
-from functools import partial
+from functools import partial, reduce
 
 import pytest
 import yaml
 from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
 from hack.kube.waiting import wait_until
+from sklearn.metrics import roc_auc_score
 from tests.e2e import liver_scans
-from tests.unit.imaging.classification.factories import published_backbone, write_pictures
+from tests.unit.imaging.classification.factories import (
+    PRIVATE_PATIENTS,
+    PRIVATE_SPEC,
+    published_backbone,
+    write_pictures,
+)
 
 from fedward_operator.conditions import find
 
@@ -49,7 +55,7 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     import_dicom(south)
     liver_scans.write_nifti(bound_volume(west, "liver-scans"))
     for number, site in enumerate(hospitals):
-        write_pictures(bound_volume(site, "lesions"), 100 * number, 20)
+        write_pictures(bound_volume(site, "lesions"), 1000 * number, PRIVATE_PATIENTS)
 
     digest = train_once_statistics_are_shared(federation, hospitals)
     assert resend(federation, west) == digest
@@ -72,24 +78,34 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
 
 
 def classify_and_predict(federation, hospitals, folder):
-    """Run the example's classification in the installed image, and apply west's copy to new pictures."""
+    """Run the example's classification with differential privacy, and apply west's copy to new pictures."""
     job = yaml.safe_load((ROOT / "examples/diagnosis.yaml").read_text())
-    job["spec"] |= {"sites": {"names": [site.name for site in hospitals]}, "rounds": {"count": 12}}
+    job["spec"]["sites"] = {"names": [site.name for site in hospitals]}
+    for field, value in PRIVATE_SPEC.items():
+        *parents, key = field.split(".")
+        reduce(lambda section, name: section.setdefault(name, {}), parents, job["spec"])[key] = value
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
     status = federation.wait_for_end("diagnosis")
     assert ended(status) == "Completed", status
-    assert status["metrics"]["accuracy"] > 0.7
+    assert "evaluation.noise" in {each["field"] for each in status["choices"]}
+    assert list(status["metrics"]) == ["auc"]
+    assert status["metrics"]["auc"] > 0.6
+    for site in hospitals:
+        scored = [each["facts"] for each in audit_records(site) if "noisy" in each["facts"]]
+        assert [(each["split"], each["scores_epsilon"]) for each in scored] == [("validation", 8), ("test", 8)]
+        assert not any("histograms" in each or "moments" in each for each in scored)
 
     published_backbone()
     west = hospitals[-1]
-    truth = write_pictures(folder / "new", 200, 6)
+    truth = write_pictures(folder / "new", 5000, 200)
     federation.fedward(west.cluster, "models", "get", "diagnosis", "-n", west.namespace, "--out", str(folder / "model"))
     federation.fedward(
         west.cluster, "predict", str(folder / "model"), str(folder / "new"), "--out", str(folder / "out")
     )
     with (folder / "out/predictions.csv").open(encoding="utf-8", newline="") as file:
-        predicted = {row["case"]: row["predicted"] for row in csv.DictReader(file)}
-    assert predicted == {name: diagnosis for name, (diagnosis, _) in truth.items()}
+        found = {row["case"]: float(row["probability_malignant"]) for row in csv.DictReader(file)}
+    # Model and threshold have noise, so only the order of the pictures is certain.
+    assert roc_auc_score([truth[name][0] == "malignant" for name in truth], [found[name] for name in truth]) > 0.6
 
 
 def import_dicom(site):
@@ -158,8 +174,11 @@ def bound_volume(site, claim):
     return volume(site.cluster, site.namespace, claim)
 
 
+def audit_records(site):
+    files = volume(site.cluster, site.namespace, "fedward-gateway-audit").glob("*.jsonl")
+    return [json.loads(line) for file in sorted(files) for line in file.read_text().splitlines()]
+
+
 def received_digests(site):
     """Return the models whose receipt is in a site's audit log."""
-    files = volume(site.cluster, site.namespace, "fedward-gateway-audit").glob("*.jsonl")
-    records = [json.loads(line) for file in files for line in file.read_text().splitlines()]
-    return [each["facts"]["digest"] for each in records if each["event"] == "model_received"]
+    return [each["facts"]["digest"] for each in audit_records(site) if each["event"] == "model_received"]
