@@ -39,13 +39,13 @@ def helm() -> Path | None:
     return tool("helm")
 
 
-def run(*arguments: str | Path, given: str | None = None) -> str:
-    """Run helm and return its output; `given` is its standard input.
+def run(*arguments: str | Path, given: str | None = None, binary: str = "helm") -> str:
+    """Run helm, or `helm3`, and return its output; `given` is its standard input.
 
     Raises:
         HelmError: helm failed.
     """
-    command = [str(part) for part in (helm() or "helm", *arguments)]
+    command = [str(part) for part in (tool(binary) or binary, *arguments)]
     done = subprocess.run(command, input=given, capture_output=True, text=True)
     if done.returncode:
         raise HelmError(done.stderr)

@@ -17,6 +17,8 @@ MISSING = "no Kubernetes binaries: run `make kube`"
 
 CONDA = [*(f"kubernetes-{part}={VERSION}" for part in ("server", "node", "client")), "kubernetes-helm=4.2.0"]
 """Packages of conda-forge."""
+OLDER = {"helm3": ("kubernetes-helm=3.14.4", "helm")}
+"""The oldest supported versions, each in an environment of its own: package of conda-forge, and its binary."""
 MODULES = {
     "etcd": ("go.etcd.io/etcd/server/v3", "v3.6.5", ""),
     "kwok": ("sigs.k8s.io/kwok", "v0.8.0", "/cmd/kwok"),
@@ -83,7 +85,7 @@ def build(folder: Path, names: Sequence[str]) -> None:
                 _build(folder / target.name, target)
             else:
                 target.unlink(missing_ok=True)  # a link to a file that is gone
-                target.symlink_to(Path(given).resolve() if given else _conda(folder / "conda") / target.name)
+                target.symlink_to(Path(given).resolve() if given else _from_conda(folder, target.name))
 
 
 def source_of(name: str) -> Path:
@@ -96,11 +98,18 @@ def _say(line: str) -> None:
     sys.stderr.write(f"{line}\n")
 
 
-def _conda(prefix: Path) -> Path:
-    """Install the packages of conda-forge, once."""
+def _from_conda(folder: Path, name: str) -> Path:
+    if name in OLDER:
+        package, binary = OLDER[name]
+        return _conda(folder / f"conda-{name}", [package]) / binary
+    return _conda(folder / "conda", CONDA) / name
+
+
+def _conda(prefix: Path, packages: Sequence[str]) -> Path:
+    """Install packages of conda-forge, once."""
     if not prefix.exists():
         command = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
-        subprocess.run([*command, "--prefix", prefix.with_suffix(".partial"), *CONDA], check=True)
+        subprocess.run([*command, "--prefix", prefix.with_suffix(".partial"), *packages], check=True)
         prefix.with_suffix(".partial").rename(prefix)
     return prefix / "bin"
 
@@ -154,6 +163,6 @@ def _go(module: Path, *arguments: str, environment: dict[str, str] = _ENVIRONMEN
 
 if __name__ == "__main__":
     try:
-        build(cache(), sys.argv[1:] or NEEDED)
+        build(cache(), sys.argv[1:] or [*NEEDED, *OLDER])
     except FileNotFoundError as error:
         sys.exit(f"This takes Go 1.25 and micromamba on the PATH: {error}")

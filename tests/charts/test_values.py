@@ -81,3 +81,16 @@ def test_the_notes_warn_of_a_policy_without_approval_or_min_cases(general, own, 
     command = ("install", "site", CHARTS["site"], "--dry-run=client", "--values", VALUES / "site/defaults.yaml")
     notes = run(*command, "--values", "-", given=values).partition("NOTES:")[2]
     assert notes.count("Warning: ") == warnings
+
+
+@pytest.mark.parametrize(
+    ("policy", "field"),
+    [
+        ({"privacy": {"minCase": 20}}, "policy.privacy.minCase"),
+        ({"datasets": [{"name": "liver", "untill": "2027-01-01"}]}, "policy.datasets[0].untill"),
+    ],
+)
+def test_a_misspelt_field_of_the_policy_is_refused_instead_of_dropped(policy, field):
+    with pytest.raises(HelmError) as refused:
+        render("site", values={"policy": policy})
+    assert f"{field}: a policy has no such field" in str(refused.value)

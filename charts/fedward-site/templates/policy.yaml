@@ -1,15 +1,24 @@
 {{- with .Values.policy }}
+{{- $_ := include "fedward.policy.differences" (dict "root" $ "wanted" .) }}
 {{- $annotations := dict "helm.sh/resource-policy" "keep" }}
-{{- if and $.Values.crds.enabled (not ($.Capabilities.APIVersions.Has "fedward.io/v1alpha1/SitePolicy")) (include "fedward.isInstalled" $) }}
-  {{- /* Helm cannot create an object of a kind that the same release installs. The first time, a hook creates the policy. The
-         annotations let the next upgrade adopt it as a part of the release. Not after a rollback: Helm would first delete
-         the current policy, which stops all trainers. */ -}}
+{{- $hasKind := $.Capabilities.APIVersions.Has "fedward.io/v1alpha1/SitePolicy" }}
+{{- $isInstalled := include "fedward.isInstalled" $ }}
+{{- /* Helm cannot create an object of a kind that the same release installs. The first time, only a hook creates the policy. */}}
+{{- $isFirst := and $.Values.crds.enabled $isInstalled (not $hasKind) }}
+{{- if not $isFirst }}
+  {{- if $isInstalled }}
+    {{- $_ := set $annotations "fedward.io/applied" (toJson (dict "revision" $.Release.Revision "policy" .)) }}
+  {{- end }}
+---
+{{ include "fedward.policy" (dict "root" $ "annotations" $annotations) }}
+{{- end }}
+{{- if or $isFirst (and $hasKind (include "fedward.policy.needsReplacing" $)) }}
+  {{- /* The annotations let the next upgrade adopt it as a part of the release. Not after a rollback: Helm would first delete
+         the current policy, which stops all trainers. */}}
   {{- $_ := set $annotations "helm.sh/hook" "post-install,post-upgrade" }}
   {{- $_ := set $annotations "meta.helm.sh/release-name" $.Release.Name }}
   {{- $_ := set $annotations "meta.helm.sh/release-namespace" $.Release.Namespace }}
+---
+{{ include "fedward.policy" (dict "root" $ "annotations" $annotations) }}
 {{- end }}
-apiVersion: fedward.io/v1alpha1
-kind: SitePolicy
-metadata: {{- include "fedward.metadata" (dict "root" $ "component" "site-operator" "name" (include "fedward.site" $) "annotations" $annotations) | nindent 2 }}
-spec: {{- toYaml . | nindent 2 }}
 {{- end }}

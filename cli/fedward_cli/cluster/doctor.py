@@ -13,6 +13,7 @@ from fedward_cli.cluster.kubectl import (
     kubectl,
     listed,
 )
+from fedward_cli.cluster.live_policy import ReleaseUnreadableError, compare_with_values
 from fedward_operator.diagnosis import CHECKED, Level, ObjectProblem, diagnose
 
 
@@ -55,7 +56,17 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
     if not objects:
         hint = f"; no right to {', '.join(unreadable)}; name a namespace with -n" if unreadable else ""
         raise ClusterError(f"nothing of Fedward is in {namespace or 'this cluster'}{hint}")
-    return Diagnosis(diagnose(objects), unreadable, len(objects))
+    findings = diagnose(objects)
+    for policy in (each for each in objects if each["kind"] == "SitePolicy"):
+        unknown = f"whether the policy {policy['metadata']['name']} is the one in Helm's values"
+        try:
+            if difference := compare_with_values(policy, run):
+                findings.insert(0, difference)
+        except ForbiddenError as error:
+            unreadable.append(f"{unknown}; that takes the right to {error.right}")
+        except ReleaseUnreadableError as error:
+            unreadable.append(f"{unknown}; {error}")
+    return Diagnosis(findings, unreadable, len(objects))
 
 
 def require_role(role: str, namespace: str, run: Kubectl = kubectl) -> None:

@@ -22,7 +22,7 @@ SOURCES = [
         for path in sorted((ROOT / "operator/fedward_operator" / folder).glob("*.py"))
     ),
     *(ROOT / "operator/fedward_operator" / name for name in ("diagnosis.py", "pods.py")),
-    ROOT / "cli/fedward_cli/cluster/approvals.py",
+    *(ROOT / "cli/fedward_cli/cluster" / name for name in ("approvals.py", "live_policy.py")),
 ]
 """Modules that create conditions, refusals and findings."""
 

@@ -1,0 +1,70 @@
+{{/* The SitePolicy of the values; takes root and annotations. */}}
+{{- define "fedward.policy" -}}
+apiVersion: fedward.io/v1alpha1
+kind: SitePolicy
+metadata: {{- include "fedward.metadata" (dict "root" .root "component" "site-operator" "name" (include "fedward.site" .root) "annotations" .annotations) | nindent 2 }}
+spec: {{- toYaml .root.Values.policy | nindent 2 }}
+{{- end }}
+
+{{/*
+Returns text if Helm's update would leave a live policy that differs from the values; takes the chart's context.
+
+Without server-side apply, Helm patches a custom resource by the difference of two manifests, and never looks at the live
+one. That is right only if the last revision had the policy in its manifest, and the live policy is still that one. It
+is not after the first installation, a reinstallation, a failed upgrade or an edit by hand.
+*/}}
+{{- define "fedward.policy.needsReplacing" -}}
+{{- with lookup "fedward.io/v1alpha1" "SitePolicy" .Release.Namespace (include "fedward.site" .) }}
+  {{- $isServerSide := and .metadata.managedFields (not (hasPrefix "v3." $.Capabilities.HelmVersion.Version)) }}
+  {{- range .metadata.managedFields }}
+    {{- if and (ne .operation "Apply") (not .subresource) }}{{ $isServerSide = false }}{{ end }}
+  {{- end }}
+
+  {{- $applied := dig "annotations" "fedward.io/applied" "{}" .metadata | fromJson }}
+  {{- $last := sub $.Release.Revision 1 }}
+  {{- $record := lookup "v1" "Secret" $.Release.Namespace (printf "sh.helm.release.v1.%s.v%d" $.Release.Name $last) }}
+  {{- $isOfLast := and (eq (int64 $applied.revision) $last) (eq (dig "metadata" "labels" "status" "" $record) "deployed") }}
+  {{- $isPatchable := and $isOfLast (not (include "fedward.policy.differences" (dict "root" $ "live" .spec "wanted" $applied.policy "isStored" true))) }}
+
+  {{- if not (or $isServerSide $isPatchable) }}
+    {{- include "fedward.policy.differences" (dict "root" $ "live" .spec "wanted" $.Values.policy) }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/*
+Lists the fields in which a live spec differs from a wanted one with its defaults; takes root, live and wanted. Unless
+isStored is true, it fails on a wanted field that the API server would drop with no more than a warning.
+*/}}
+{{- define "fedward.policy.differences" -}}
+{{- $definition := .root.Subcharts.common.Files.Get "files/crds/sitepolicies.yaml" | fromYaml }}
+{{- $schema := (first $definition.spec.versions).schema.openAPIV3Schema.properties.spec }}
+{{- include "fedward.policy.compare" (dict "path" "policy" "schema" $schema "live" .live "wanted" .wanted "isStored" .isStored) }}
+{{- end }}
+
+{{- define "fedward.policy.compare" -}}
+{{- $wanted := ternary .schema.default .wanted (kindIs "invalid" .wanted) }}
+{{- if kindIs "map" $wanted }}
+  {{- $live := ternary .live (dict) (kindIs "map" .live) }}
+  {{- if not (kindIs "map" .live) }} {{ .path }}{{ end }}
+  {{- $known := .schema.properties | default dict }}
+  {{- $isClosed := and $known (not (index .schema "x-kubernetes-preserve-unknown-fields")) }}
+  {{- range $key := concat (keys $wanted) (keys $live) | uniq | sortAlpha }}
+    {{- $path := printf "%s.%s" $.path $key }}
+    {{- if and $isClosed (not $.isStored) (not (hasKey $known $key)) (not (kindIs "invalid" (index $wanted $key))) }}
+      {{- fail (printf "%s: a policy has no such field, so it would have no effect; the fields here are %s" $path (keys $known | sortAlpha | join ", ")) }}
+    {{- end }}
+    {{- $schema := index $known $key | default dict }}
+    {{- include "fedward.policy.compare" (dict "path" $path "schema" $schema "live" (index $live $key) "wanted" (index $wanted $key) "isStored" $.isStored) }}
+  {{- end }}
+{{- else if kindIs "slice" $wanted }}
+  {{- $isAsLong := and (kindIs "slice" .live) (eq (len .live) (len $wanted)) }}
+  {{- if not $isAsLong }} {{ .path }}{{ end }}
+  {{- range $index, $item := $wanted }}
+    {{- $each := dict "path" (printf "%s[%d]" $.path $index) "schema" ($.schema.items | default dict) "wanted" $item "isStored" $.isStored }}
+    {{- if $isAsLong }}{{ $_ := set $each "live" (index $.live $index) }}{{ end }}
+    {{- include "fedward.policy.compare" $each }}
+  {{- end }}
+{{- else if ne (toJson .live) (toJson $wanted) }} {{ .path }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,86 @@
+"""Compare a live SitePolicy with the one in the values of the Helm release that installed it."""
+
+from __future__ import annotations
+
+import base64
+import gzip
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from pydantic import ValidationError
+
+from fedward_cli.cluster.kubectl import Kubectl, Object, listed
+from fedward_cli.jobs import yaml_text
+from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.diagnosis import Level, ObjectProblem
+from fedward_protocol.datasets import comparison
+
+_RELEASE = "meta.helm.sh/release-name"
+
+
+class ReleaseUnreadableError(Exception):
+    """It is not known which policy the values have; the message says why."""
+
+
+def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
+    """Return how a policy differs from its release's values; None if it does not, or Helm did not create it.
+
+    Raises:
+        ForbiddenError: Helm's Secrets cannot be listed.
+        ReleaseUnreadableError: the release has no deployed revision in a Secret.
+    """
+    name, namespace = policy["metadata"]["name"], policy["metadata"]["namespace"]
+    release = (policy["metadata"].get("annotations") or {}).get(_RELEASE)
+    if release is None:
+        return None
+    subject, command = f"sitepolicy {name}", f"helm get values {release} -n {namespace}"
+    documents = _deployed_documents(release, namespace, run)
+    wanted = next((each["spec"] for each in documents if each["metadata"]["name"] == name), None)
+    if wanted is None:
+        message = f"the values of the release {release} have no policy, but this one of earlier values is in force"
+        return ObjectProblem(Level.WARNING, subject, "PolicyDiffers", message, command)
+    try:
+        specs = [SitePolicySpec.model_validate(each) for each in (policy["spec"], wanted)]
+    except ValidationError as error:
+        field = ".".join(map(str, error.errors()[0]["loc"]))
+        differences = [f"{field} is invalid in one of them"] if policy["spec"] != wanted else []
+    else:
+        differences = list(_differences("", *(each.model_dump(mode="json", by_alias=True) for each in specs)))
+    if not differences:
+        return None
+    message = (
+        f"the policy in force is not the one in the values of {release}: {comparison.listed(differences, 8, '; ')}"
+    )
+    return ObjectProblem(Level.ERROR, subject, "PolicyDiffers", message, command)
+
+
+def _deployed_documents(release: str, namespace: str, run: Kubectl) -> list[Object]:
+    """Return the SitePolicies of a release's deployed revision, also those of its hooks."""
+    records = listed(run, "secrets", "--namespace", namespace, f"--selector=owner=helm,name={release},status=deployed")
+    if not records:
+        raise ReleaseUnreadableError(f"Helm has no deployed revision of {release} in the Secrets of {namespace}")
+    latest = max(records, key=lambda record: int(record["metadata"]["labels"]["version"]))
+    try:
+        # Kubernetes and Helm each encode it once.
+        stored = json.loads(gzip.decompress(base64.b64decode(base64.b64decode(latest["data"]["release"]))))
+        manifests = [stored["manifest"], *(hook["manifest"] for hook in stored.get("hooks") or ())]
+    except (OSError, ValueError, KeyError) as error:
+        raise ReleaseUnreadableError(f"the Secret {latest['metadata']['name']} has an unknown format") from error
+    texts = [text for manifest in manifests for text in manifest.split("\n---\n") if "\nkind: SitePolicy\n" in text]
+    return [document for text in texts for document in yaml_text.load_all(text) if document]
+
+
+def _differences(path: str, live: Any, wanted: Any) -> Iterator[str]:
+    if isinstance(live, dict) and isinstance(wanted, dict):
+        for key in live | wanted:
+            yield from _differences(f"{path}.{key}".lstrip("."), live.get(key), wanted.get(key))
+    elif isinstance(live, list) and isinstance(wanted, list) and len(live) == len(wanted):
+        for index, pair in enumerate(zip(live, wanted, strict=True)):
+            yield from _differences(f"{path}[{index}]", *pair)
+    elif live != wanted:
+        yield f"{path} is {_shown(live)} instead of {_shown(wanted)}"
+
+
+def _shown(value: Any) -> str:
+    return "not set" if value is None else json.dumps(value)
