@@ -92,8 +92,9 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
 
 def _resnet_files() -> dict[str, str]:
     """Return the source of the one network that MONAI lacks."""
-    source = resources.files("fedward_imaging.segmentation").joinpath("resnet_unet.py").read_text(encoding="utf-8")
-    return {"resnet_unet.py": source}
+    package = "fedward_imaging.segmentation"
+    sources = {name: resources.files(package) / name for name in ("resnet_unet.py", "slice_network.py")}
+    return {name: each.read_text(encoding="utf-8").replace(f"{package}.", "") for name, each in sources.items()}
 
 
 def _loader(config: str) -> str:

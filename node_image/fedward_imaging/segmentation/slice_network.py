@@ -1,0 +1,118 @@
+"""What the 2D networks on a pretrained encoder have in common. They segment pictures, and volumes slice by slice.
+
+A delivered bundle contains a copy of this file, so it imports only PyTorch.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping
+
+import torch
+from torch import nn
+from torch.nn.functional import batch_norm
+
+_SIZE_MULTIPLE = 16
+_DEVIATIONS_PER_UNIT = 3.0
+
+
+class SliceNetwork(nn.Module, ABC):
+    """A 2D network that halves a picture four times.
+
+    Args:
+        spatial_dims: 2 for pictures, 3 for volumes.
+        slice_axis: of a volume; the slices along it are segmented one by one.
+        mirror_axis: outside training, the logits are the mean over the image and its mirror image along this axis.
+
+    Attributes:
+        encoder: its tensors have the names of the published weights.
+        first_kernel: the name of the encoder's tensor that receives the channels.
+        head: the convolution whose bias is that of the logits.
+    """
+
+    encoder: nn.Module
+    first_kernel: str
+    head: nn.Conv2d
+
+    def __init__(self, spatial_dims: int, slice_axis: int, mirror_axis: int | None) -> None:
+        super().__init__()
+        if spatial_dims not in (2, 3) or slice_axis not in (0, 1, 2):
+            raise ValueError("spatial_dims must be 2 or 3, and slice_axis 0, 1 or 2")
+        if mirror_axis not in (None, *range(spatial_dims)):
+            raise ValueError("mirror_axis must be an axis of the images")
+        self.mirror_axis = mirror_axis
+        self.slice_axis = slice_axis if spatial_dims == 3 else None
+
+    def load_encoder(self, weights: Mapping[str, torch.Tensor]) -> None:
+        """Copy published weights for RGB pictures into the encoder.
+
+        With another number of channels, each gets an equal share of the response to a grey picture.
+        """
+        own = self.encoder.state_dict()
+        found = {name: weights[name] for name, each in own.items() if each.is_floating_point() and name in weights}
+        channels = own[self.first_kernel].shape[1]
+        if channels != 3:
+            grey = found[self.first_kernel].sum(dim=1, keepdim=True)
+            found[self.first_kernel] = grey.repeat(1, channels, 1, 1) / channels
+        self.encoder.load_state_dict(own | found)
+        for layer in self.encoder.modules():
+            if isinstance(layer, ScaledBatchNorm2d):
+                layer.choose_unit()
+
+    def forward(self, images: torch.Tensor) -> torch.Tensor:
+        """Return the logits (batch, out_channels, *size) of images (batch, in_channels, *size)."""
+        logits = self._segment_slices(images)
+        if self.training or self.mirror_axis is None:
+            return logits
+        axis = 2 + self.mirror_axis
+        return (logits + self._segment_slices(images.flip(axis)).flip(axis)) / 2
+
+    def _segment_slices(self, images: torch.Tensor) -> torch.Tensor:
+        if self.slice_axis is None:
+            return self._segment_pictures(images)
+        slices = images.movedim(2 + self.slice_axis, 1)
+        logits = self._segment_pictures(slices.flatten(0, 1))
+        return logits.reshape(*slices.shape[:2], *logits.shape[1:]).movedim(1, 2 + self.slice_axis)
+
+    def _segment_pictures(self, pictures: torch.Tensor) -> torch.Tensor:
+        if any(length % _SIZE_MULTIPLE for length in pictures.shape[2:]):
+            raise ValueError(f"the sides of a slice must be multiples of {_SIZE_MULTIPLE}")
+        # Convolutions are faster with the channels last, and keep the layout of their input.
+        # `contiguous` would leave a single channel as it is.
+        return self._segment(pictures.clone(memory_format=torch.channels_last))
+
+    @abstractmethod
+    def _segment(self, pictures: torch.Tensor) -> torch.Tensor:
+        """Return the logits (batch, outputs, X, Y) of pictures (batch, channels, X, Y)."""
+
+
+class ScaledBatchNorm2d(nn.BatchNorm2d):
+    """Batch normalisation that stores its running statistics in a fixed unit for each channel.
+
+    The variances of a pretrained encoder reach thousands. Their changes would make up nearly the whole norm of an
+    update, and a privacy filter that clips the norm would leave nothing of the trained weights.
+    """
+
+    running_mean: torch.Tensor
+    running_var: torch.Tensor
+    unit: torch.Tensor
+
+    def __init__(self, channels: int) -> None:
+        super().__init__(channels)
+        self.register_buffer("unit", torch.ones(channels))
+        self.choose_unit()
+
+    def choose_unit(self) -> None:
+        """Convert running statistics that have no unit yet."""
+        self.unit = _DEVIATIONS_PER_UNIT * self.running_var.sqrt().clamp(min=1)
+        self.running_mean /= self.unit
+        self.running_var /= self.unit.square()
+
+    def forward(self, features: torch.Tensor) -> torch.Tensor:
+        mean = self.running_mean * self.unit
+        variance = self.running_var * self.unit.square()
+        result = batch_norm(features, mean, variance, self.weight, self.bias, self.training, eps=self.eps)
+        if self.training:
+            self.running_mean.copy_(mean / self.unit)
+            self.running_var.copy_(variance / self.unit.square())
+        return result
