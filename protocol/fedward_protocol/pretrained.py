@@ -36,6 +36,14 @@ RESNET_18 = PretrainedWeights(
     origin="trained on ImageNet by Wightman et al.",
 )
 
+MOBILENET_V3 = PretrainedWeights(
+    name="timm/mobilenetv3_large_100.ra_in1k",
+    revision="96f46a1c52932f27492dff66c72378eb99b443a7",
+    sha256="f425af34cc1cead2b5d6211f789a1f30b94835dc32f9c0fcc5a916e4fd2dde85",
+    licence="Apache-2.0",
+    origin="trained on ImageNet by Wightman et al.",
+)
+
 DINOV2_SMALL = PretrainedWeights(
     name="facebook/dinov2-small",
     revision="ed25f3a31f01632728cabb09d1542f84ab7b0056",
@@ -44,4 +52,4 @@ DINOV2_SMALL = PretrainedWeights(
     origin="trained without labels on LVD-142M by Oquab et al.",
 )
 
-PRETRAINED = {each.name: each for each in (RESNET_18, DINOV2_SMALL)}
+PRETRAINED = {each.name: each for each in (RESNET_18, MOBILENET_V3, DINOV2_SMALL)}

@@ -11,11 +11,13 @@ from typing import Any
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
-from fedward_imaging.segmentation.specification import has_resnet, is_softmax, network_arguments, output_names
+from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
+from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
+_MODULES = {MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
     "{'filename_or_obj': x.meta['filename_or_obj']})"
@@ -82,7 +84,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     network = plan.model.network or Network()
     values = plan.data.label_values or label_values
     return {
-        **(_resnet_files() if has_resnet(plan) else {}),
+        **_sources(network),
         DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
         "configs/metadata.json": _json(_metadata(plan, network)),
         "configs/inference.json": _json(_inference(plan, network, values)),
@@ -90,10 +92,12 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     }
 
 
-def _resnet_files() -> dict[str, str]:
-    """Return the source of the one network that MONAI lacks."""
+def _sources(network: Network) -> dict[str, str]:
+    """Return the source of a network that MONAI lacks."""
+    if network.name not in _MODULES:
+        return {}
     package = "fedward_imaging.segmentation"
-    sources = {name: resources.files(package) / name for name in ("resnet_unet.py", "slice_network.py")}
+    sources = {name: resources.files(package) / name for name in (f"{_MODULES[network.name]}.py", "slice_network.py")}
     return {name: each.read_text(encoding="utf-8").replace(f"{package}.", "") for name, each in sources.items()}
 
 
@@ -149,7 +153,7 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
     is_2d = len(plan.training.patch) == 2
     cropping = [crop] if is_2d else [_TO_RAS, crop]
     inferer = {"_target_": "SliceInferer", "spatial_dim": 2} if is_2d else {"_target_": "SlidingWindowInferer"}
-    module = "resnet_unet" if has_resnet(plan) else "monai.networks.nets"
+    module = _MODULES.get(network.name, "monai.networks.nets")
     return {
         "bundle_root": ".",
         "output_dir": "$@bundle_root + '/eval'",

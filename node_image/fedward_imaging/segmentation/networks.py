@@ -12,13 +12,15 @@ from monai.networks import nets
 
 from fedward.weights import read_weights
 from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
+from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import check_settings, network_arguments, output_names, slice_axis
 from fedward_imaging.segmentation.transforms import mirrored_axes
 from fedward_imaging.training.layers import check_layers, freeze, repair_variances
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, read_tensors
@@ -29,6 +31,7 @@ NETWORKS = (
     "BasicUNet",
     "DynUNet",
     "HighResNet",
+    MOBILENET_UNET,
     RESNET_UNET,
     "SegResNet",
     "SegResNetDS",
@@ -37,6 +40,7 @@ NETWORKS = (
     "UNETR",
     "VNet",
 )
+_OWN_NETWORKS = {MOBILENET_UNET: MobileNetUNet, RESNET_UNET: ResNetUNet}
 _FIRST_LOGIT = -3.0
 """Each region's first logit. Steps that only learn that most voxels are background disturb a pretrained encoder."""
 
@@ -53,7 +57,7 @@ def build_network(plan: Plan) -> torch.nn.Module:
     if network.name not in NETWORKS:
         detail = f"model.network.name is {network.name!r}{_nearest(network.name, NETWORKS)}"
         raise RefusedError(Reason.NETWORK_INVALID, detail)
-    architecture = ResNetUNet if network.name == RESNET_UNET else getattr(nets, network.name)
+    architecture = _OWN_NETWORKS.get(network.name) or getattr(nets, network.name)
     known = inspect.signature(architecture).parameters
     if unknown := [name for name in network.args if name not in known]:
         detail = f"model.network.args of {network.name} has {unknown[0]!r}{_nearest(unknown[0], list(known))}"
@@ -77,7 +81,7 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     Raises:
         RefusedError: NETWORK_INVALID if the pretrained weights are not available.
     """
-    if not isinstance(network, ResNetUNet):
+    if not isinstance(network, SliceNetwork):
         return
     assert network.head.bias is not None
     torch.nn.init.constant_(network.head.bias[-len(region_names(plan.data)) :], _FIRST_LOGIT)

@@ -6,7 +6,7 @@ from typing import Any
 
 from fedward_imaging.datasets.layouts import region_names, wanted_channels
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.plan.model import SLICE_NETWORKS
 from fedward_protocol.reasons import Reason, RefusedError
 
 
@@ -30,7 +30,7 @@ def slice_axis(plan: Plan) -> int | None:
     """Return the axis along which a 2D network segments a volume slice by slice; None for other networks."""
     arguments = network_arguments(plan)
     axis = arguments.get("slice_axis", 2)
-    return axis if has_resnet(plan) and arguments["spatial_dims"] == 3 and axis in range(3) else None
+    return axis if has_slice_network(plan) and arguments["spatial_dims"] == 3 and axis in range(3) else None
 
 
 def needs_volumes(plan: Plan) -> bool:
@@ -38,9 +38,9 @@ def needs_volumes(plan: Plan) -> bool:
     return volume_patch(plan)[2] > 1 or slice_axis(plan) is not None
 
 
-def has_resnet(plan: Plan) -> bool:
-    """Return whether the network is a ResNetUNet."""
-    return (plan.model.network or Network()).name == RESNET_UNET
+def has_slice_network(plan: Plan) -> bool:
+    """Return whether the network is a 2D U-Net on an encoder that can be pretrained."""
+    return (plan.model.network or Network()).name in SLICE_NETWORKS
 
 
 def network_arguments(plan: Plan) -> dict[str, Any]:
@@ -83,8 +83,10 @@ def check_settings(plan: Plan) -> None:
         detail = f"training.largestComponent must name regions once each, out of {', '.join(region_names(plan.data))}"
     elif single and training.differential_privacy:
         detail = "ε does not cover the sites' votes on training.largestComponent; remove it"
-    elif network.pretrained and not has_resnet(plan):
-        detail = f"model.network.pretrained fits only the network {RESNET_UNET}; for others use model.initial"
+    elif network.pretrained and not has_slice_network(plan):
+        detail = f"model.network.pretrained fits only {' and '.join(SLICE_NETWORKS)}; for others use model.initial"
+    elif network.pretrained and network.pretrained != (fitting := SLICE_NETWORKS[network.name].name):
+        detail = f"{network.pretrained} does not fit a {network.name}; set model.network.pretrained to {fitting}"
     else:
         return
     raise RefusedError(Reason.NETWORK_INVALID, detail)

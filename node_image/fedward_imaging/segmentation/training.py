@@ -20,18 +20,19 @@ from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.loading import load_batches, worker_count
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.networks import forward
-from fedward_imaging.segmentation.resnet_unet import ResNetUNet
-from fedward_imaging.segmentation.specification import has_resnet, volume_patch
+from fedward_imaging.segmentation.slice_network import SliceNetwork
+from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_protocol.plan import Plan, Training, generator, seed_of
+from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 from fedward_protocol.reasons import Reason, RefusedError
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
-_ROUNDS_WITH_OWN_STATISTICS = 0.3
-"""As a share of all rounds."""
+_ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
+"""As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
 _MOST_OVERFLOWS = 10
 """Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
 
@@ -76,7 +77,7 @@ def train(
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite; never with differential privacy.
     """
-    with _fastest_layout(network, plan.training):
+    with _fastest_layout(network):
         _train(network, cases, plan, task, checkpoint, private)
 
 
@@ -102,13 +103,13 @@ def _uses_cpu_amp(network: torch.nn.Module, training: Training) -> bool:
 
 
 @contextmanager
-def _fastest_layout(network: torch.nn.Module, training: Training) -> Iterator[None]:
-    """Store kernels with their channels last for mixed precision on a CPU, and restore them afterwards.
+def _fastest_layout(network: torch.nn.Module) -> Iterator[None]:
+    """Store kernels with their channels last on a CPU, which saves a fifth of a step, and restore them afterwards.
 
     Only for DynUNet: some other networks take views of their feature maps, which that layout does not allow.
     """
     layouts = {4: torch.channels_last, 5: torch.channels_last_3d}
-    applies = isinstance(network, DynUNet) and _uses_cpu_amp(network, training)
+    applies = isinstance(network, DynUNet) and next(network.parameters()).device.type == "cpu"
     kernels = [each for each in network.parameters() if applies and each.ndim in layouts]
     for kernel in kernels:
         kernel.data = kernel.data.clone(memory_format=layouts[kernel.ndim])
@@ -135,7 +136,8 @@ def _train(
     done = checkpoint.state.get("steps", 0)
     stepper.tolerate_overflows(total - done)
     loss_sum = checkpoint.state.get("loss", 0.0)
-    batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=has_resnet(plan))
+    fill = has_slice_network(plan)
+    batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=fill)
     seed = secrets.randbits(63) if private else task.seed
 
     start_training(network, plan.model)
@@ -163,12 +165,14 @@ def _train(
 
 
 def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
-    """Return whether a pretrained ResNetUNet trains with the averaged statistics (FixBN; Zhong et al., 2024).
+    """Return whether a pretrained network trains with the averaged statistics (FixBN; Zhong et al., 2024).
 
     Until then, each site learns with the statistics of its own scans, which the delivered model does not have.
     """
-    is_pretrained = plan.model.network is not None and plan.model.network.pretrained is not None
-    return is_pretrained and task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS * task.rounds
+    network = plan.model.network
+    if network is None or network.pretrained is None:
+        return False
+    return task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS[network.name] * task.rounds
 
 
 class _Stepper:
@@ -251,7 +255,7 @@ def _optimizer(network: torch.nn.Module, training: Training, learning_rate: floa
     options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
     if training.optimizer.name == "SGD":
         options |= {"momentum": 0.9, "nesterov": True}
-    if isinstance(network, ResNetUNet) and next(network.parameters()).device.type == "cpu":
+    if isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu":
         options["fused"] = True  # it has so many parameters for its arithmetic that the default would slow each step
     kind = getattr(torch.optim, training.optimizer.name)
     optimizer: torch.optim.Optimizer = kind(trained_parameters(network), **options)

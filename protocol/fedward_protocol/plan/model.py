@@ -11,13 +11,16 @@ from pydantic import (
 )
 
 from fedward_protocol.plan.base import Frozen, is_unset
+from fedward_protocol.pretrained import MOBILENET_V3, RESNET_18
 from fedward_protocol.tasks import BUNDLE_PROGRAM, BuiltInTask, TaskName, built_in_task
 
 INCLUDED_PATH = r"^[-_a-zA-Z0-9][-._a-zA-Z0-9]*(/[-_a-zA-Z0-9][-._a-zA-Z0-9]*)*$"
 """No part begins with a dot, so the path cannot lead out of the program's folder."""
 
 RESNET_UNET = "ResNetUNet"
-"""The one network for segmentation that is not a class of MONAI's."""
+MOBILENET_UNET = "MobileNetUNet"
+SLICE_NETWORKS = {RESNET_UNET: RESNET_18, MOBILENET_UNET: MOBILENET_V3}
+"""The networks for segmentation that are not classes of MONAI's, each with the weights that fit its encoder."""
 DINOV2 = "DINOv2"
 """The network for classification."""
 
@@ -31,14 +34,21 @@ class Network(Frozen):
 
     name: Annotated[
         str,
-        Field(max_length=64, description=f"Class of monai.networks.nets, {RESNET_UNET}, or {DINOV2} to classify"),
+        Field(
+            max_length=64,
+            description=f"Class of monai.networks.nets, {MOBILENET_UNET}, {RESNET_UNET}, or {DINOV2} to classify",
+        ),
     ] = "SegResNet"
     args: Annotated[
         dict[str, JsonValue],
         Field(description="Keyword arguments of the class; channels and classes follow from the data where left out"),
     ] = {}
-    pretrained: Literal["timm/resnet18.a1_in1k", "facebook/dinov2-small"] | None = Field(
-        None, exclude_if=is_unset, description=f"Public weights that a {RESNET_UNET} or a {DINOV2} starts from"
+    pretrained: (
+        Literal["timm/resnet18.a1_in1k", "timm/mobilenetv3_large_100.ra_in1k", "facebook/dinov2-small"] | None
+    ) = Field(
+        None,
+        exclude_if=is_unset,
+        description=f"Public weights that a {RESNET_UNET}, a {MOBILENET_UNET} or a {DINOV2} starts from",
     )
 
 

@@ -13,6 +13,7 @@ from fedward_protocol.tensors import read_tensors, write_tensors
 pytestmark = pytest.mark.torch
 
 RESNET = {"name": "ResNetUNet", "args": {"mirror_axis": 0}}
+MOBILENET = {"name": "MobileNetUNet", "args": {"mirror_axis": 0}}
 UNET = {"name": "UNet", "args": {"channels": [8, 8], "strides": [2], "num_res_units": 1}}
 
 
@@ -34,7 +35,12 @@ def write_lesions(root, second_is_lesion):
 
 @pytest.mark.parametrize(
     ("network", "depth", "activation", "second_is_lesion"),
-    [(RESNET, 1, "softmax", False), (UNET, 4, "sigmoid", False), (UNET, 4, "softmax", True)],
+    [
+        (RESNET, 1, "softmax", False),
+        (MOBILENET, 1, "softmax", False),
+        (UNET, 4, "sigmoid", False),
+        (UNET, 4, "softmax", True),
+    ],
 )
 def test_validation_decides_and_all_predictions_follow(network, depth, activation, second_is_lesion, tmp_path):
     data = write_lesions(tmp_path / "data", second_is_lesion)

@@ -74,6 +74,7 @@ def organs(count, shape=(512, 512, 300), spacing=(0.8, 0.8, 1.5), **changes):
         (organs(13), "BasicUNet", 8),
         (organs(13, (2000, 1500), (1, 1)), "DynUNet", 8),
         (organs(13, (2000, 1500), (1, 1)), "ResNetUNet", 2),
+        (organs(13, (2000, 1500), (1, 1)), "MobileNetUNet", 2),
     ],
 )
 def test_a_step_leaves_room_for_the_driver(data, network, memory_gib):

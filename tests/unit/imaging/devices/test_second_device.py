@@ -11,10 +11,11 @@ from tests.unit.node.trainer import brats_folders as folders
 pytestmark = pytest.mark.torch
 
 EVERY_CHANGE = {"probability": 1, "rotation": 30, "scaling": 0.2, "gamma": 0.3, "noise": 0.1}
+SLICES = models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "SGD"})
 
 
-def with_resnet(plan):
-    return folders.a_plan(model={"network": {"name": "ResNetUNet"}}, data=plan.data, training=plan.training)
+def with_network(name, plan):
+    return folders.a_plan(model={"network": {"name": name}}, data=plan.data, training=plan.training)
 
 
 def work(network, plan, cases, folder):
@@ -42,9 +43,10 @@ def work(network, plan, cases, folder):
         models.organ_plan(activation="softmax", spacing=[1.8, 1.3, 1.6], largestComponent=["spleen"]),
         models.organ_plan(activation="sigmoid", optimizer={"name": "SGD"}, augmentation=EVERY_CHANGE),
         models.organ_plan(differentialPrivacy={"noiseMultiplier": 2}),
-        with_resnet(models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "SGD"})),
+        with_network("ResNetUNet", SLICES),
+        with_network("MobileNetUNet", SLICES),
     ],
-    ids=["softmax", "sigmoid", "DP-SGD", "slices"],
+    ids=["softmax", "sigmoid", "DP-SGD", "ResNet", "MobileNet"],
 )
 def test_the_built_in_task_runs_on_another_device(plan, tmp_path):
     import torch

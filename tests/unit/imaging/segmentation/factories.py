@@ -3,7 +3,19 @@
 import json
 
 import numpy as np
+import pytest
 from tests.unit.node.trainer import brats_folders as folders
+
+from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.reasons import RefusedError
+
+
+def published(weights):
+    """Return the file of pretrained weights, or skip the test."""
+    try:
+        return find_weights(weights)
+    except RefusedError as refused:
+        pytest.skip(f"needs pretrained weights: {refused.detail}")
 
 
 def a_plan(labels=("liver", "spleen"), evaluation=None, **training):

@@ -4,6 +4,7 @@ import itertools
 
 import numpy as np
 import pytest
+from tests.unit.imaging.segmentation import factories
 from tests.unit.imaging.segmentation.factories import two_organs, write_dataset
 from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
@@ -18,10 +19,7 @@ pytestmark = pytest.mark.torch
 
 @pytest.fixture(scope="module")
 def published():
-    try:
-        return find_weights(RESNET_18)
-    except RefusedError as refused:
-        pytest.skip(f"needs pretrained weights: {refused.detail}")
+    return factories.published(RESNET_18)
 
 
 def resnet_plan(channels=("MR",), pretrained=None, trainable=None, args=None, **training):
