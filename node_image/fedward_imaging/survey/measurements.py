@@ -12,6 +12,7 @@ from scipy import ndimage
 
 from fedward_imaging.components import components
 from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
+from fedward_imaging.survey.resolution import kept_dice
 
 _SAMPLE = 200_000
 """Voxels of a channel from which its distribution is estimated."""
@@ -66,10 +67,12 @@ class Shape:
     Attributes:
         is_one_piece: whether it has no second connected component, apart from specks.
         thickness: mean length of a straight line through it, in millimetres, along the finest axes.
+        kept_dice: at each of `COARSENINGS` along those axes.
     """
 
     is_one_piece: bool
     thickness: float
+    kept_dice: tuple[float, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,17 +173,20 @@ def _shapes(scan: Scan, labels: Sequence[str], spacing: NDArray[np.float64]) -> 
             continue
         edges = zip(*(boxes[value] for value in values), strict=True)
         box = tuple(slice(min(each.start for each in axis), max(each.stop for each in axis)) for axis in edges)
-        shapes.append(_shape(np.isin(scan.labels[box], values), spacing))
+        shapes.append(_shape(np.isin(scan.labels[box], values), [side.start for side in box], spacing))
     return tuple(shapes)
 
 
-def _shape(mask: NDArray[np.bool_], spacing: NDArray[np.float64]) -> Shape:
+def _shape(mask: NDArray[np.bool_], corner: Sequence[int], spacing: NDArray[np.float64]) -> Shape:
     numbered, sizes = components(mask)
     lengths = []
-    for axis in np.argsort(spacing, kind="stable")[:2].tolist():
+    plane = np.argsort(spacing, kind="stable")[:2].tolist()
+    for axis in plane:
         lines = np.count_nonzero(np.diff(mask, axis=axis, prepend=False, append=False)) / 2
         lengths.append(float(sizes.sum() / lines * spacing[axis]))
-    return Shape(is_one_piece=_is_one_piece(numbered, sizes), thickness=min(lengths))
+    return Shape(
+        is_one_piece=_is_one_piece(numbered, sizes), thickness=min(lengths), kept_dice=kept_dice(mask, corner, plane)
+    )
 
 
 def _is_one_piece(numbered: NDArray[np.int32], sizes: NDArray[np.intp]) -> bool:

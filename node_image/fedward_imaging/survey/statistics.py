@@ -136,6 +136,7 @@ def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase],
     shapes = [shape for case in containing for shape in case.measurement.shapes[index : index + 1] if shape]
     is_described = bool(shapes) and not is_rare
     thickness = float(np.median([shape.thickness for shape in shapes])) if is_described else None
+    kept_dice = np.mean([shape.kept_dice for shape in shapes], axis=0).round(2).tolist() if is_described else None
     return LabelStatistics(
         name=name,
         value=folder.label_values[name],
@@ -143,6 +144,7 @@ def _label(folder: Folder, name: str, index: int, cases: Sequence[MeasuredCase],
         cases=None if hides_count else len(containing),
         one_piece=not in_pieces if is_described and not hides_pieces else None,
         thickness=float(f"{thickness:.1g}") if thickness else None,
+        kept_dice=kept_dice,
     )
 
 

@@ -13,6 +13,8 @@ from fedward_protocol.plan.base import is_unset
 Count = Annotated[int, Field(ge=0, le=10_000_000)]
 PerAxis = Annotated[tuple[Annotated[float, Field(gt=0)], ...], Field(min_length=2, max_length=3)]
 """One number for each `Axis`; two for 2D images."""
+COARSENINGS = (2, 4, 8, 16)
+"""The factors on the spacing within a slice at which a site measures what its masks keep."""
 
 
 class ChannelStatistics(Frozen):
@@ -38,6 +40,13 @@ class LabelStatistics(Frozen):
     )
     thickness: float | None = Field(
         None, gt=0, exclude_if=is_unset, description="Median length of a straight line through it, in millimetres"
+    )
+    kept_dice: tuple[Annotated[float, Field(ge=0, le=1)], ...] | None = Field(
+        None,
+        min_length=len(COARSENINGS),
+        max_length=len(COARSENINGS),
+        exclude_if=is_unset,
+        description="Mean Dice that its masks keep at 2, 4, 8 and 16 times the spacing of the two finest axes",
     )
 
 

@@ -101,7 +101,8 @@ spec:
                     properties:
                       name:
                         type: string
-                        description: 'Class of monai.networks.nets, ResNetUNet, or DINOv2 to classify. Default: "SegResNet"'
+                        description: 'Class of monai.networks.nets, MobileNetUNet, ResNetUNet, or DINOv2 to classify. Default:
+                          "SegResNet"'
                         maxLength: 64
                       args:
                         type: object
@@ -111,9 +112,10 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                       pretrained:
                         type: string
-                        description: Public weights that a ResNetUNet or a DINOv2 starts from
+                        description: Public weights that a ResNetUNet, a MobileNetUNet or a DINOv2 starts from
                         enum:
                         - timm/resnet18.a1_in1k
+                        - timm/mobilenetv3_large_100.ra_in1k
                         - facebook/dinov2-small
                   bundle:
                     type: object

@@ -1214,6 +1214,16 @@ spec:
                                     description: Median length of a straight line through it, in millimetres
                                     minimum: 0
                                     exclusiveMinimum: true
+                                  keptDice:
+                                    type: array
+                                    description: Mean Dice that its masks keep at 2, 4, 8 and 16 times the spacing of the
+                                      two finest axes
+                                    minItems: 4
+                                    maxItems: 4
+                                    items:
+                                      type: number
+                                      minimum: 0
+                                      maximum: 1
                             overlapping:
                               type: boolean
                               description: Whether a voxel can have several labels
