@@ -13,6 +13,7 @@ from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits
 from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.runs.folder import Folder, plan_fields
 from fedward_cli.tasks import commands_of
@@ -65,7 +66,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         ethics=settings.get("study.ethics"),
         has_local_tensors="model.local" in settings,
-        limits=[*cautions(board), *limits(board, result)],
+        limits=[*weaknesses(board, result), *cautions(board), *limits(board, result)],
         warnings=read_warnings(out),
     )
     write_file(out / MODEL_CARD, text)

@@ -14,6 +14,7 @@ from fedward_cli.report.model_card import write_model_card
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import cautions, limits, scoreboard
 from fedward_cli.report.spreadsheets import write_tables
+from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.results import (
     REPORT,
     Network,
@@ -56,6 +57,7 @@ def write_report(out: Path) -> Path:
         trained=result.network or Network(),
         metric=metric,
         board=board,
+        weaknesses=list(weaknesses(board, result)),
         cautions=list(cautions(board)),
         limits=list(limits(board, result)),
         charts=charts,

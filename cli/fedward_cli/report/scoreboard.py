@@ -13,6 +13,7 @@ from fedward_cli.results.metrics import OF_SITES, split_name
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
+from fedward_protocol.scores.region_metrics import EXCESS
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
@@ -36,9 +37,9 @@ class SplitScores:
         self._gains = [each for each in scores if each.statistic == "gain"]
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
-        self.metrics = by_relevance(
-            {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}, chosen[0]
-        )
+        reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
+        shown = reported.difference(EXCESS if result.segmentation else ())
+        self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
 
@@ -79,7 +80,7 @@ class SplitScores:
 
     def name(self, metric: str, label: str = "") -> str:
         """Return a metric's name for people."""
-        return f"{title(metric)} of {self._label_name(label)}" if label else title(metric)
+        return f"{title(metric)} of {self.label_name(label)}" if label else title(metric)
 
     def overview(self) -> Table:
         """Return a row for each metric."""
@@ -110,7 +111,7 @@ class SplitScores:
         rows = []
         for label in self.labels:
             counted = self.get("", "sensitivity" if is_classifier else first, label)
-            row = [self._label_name(label), wording.size(counted) if counted else UNKNOWN]
+            row = [self.label_name(label), wording.size(counted) if counted else UNKNOWN]
             row += [figure(self.get("", metric, label)) for metric in metrics]
             if is_crowd:
                 worst = self.worst(first, label)
@@ -131,7 +132,7 @@ class SplitScores:
     def unscored(self) -> str:
         """A sentence about the regions without a score, if there are any."""
         scored = self.labels
-        missing = [self._label_name(region) for region in self._result.regions if region not in scored]
+        missing = [self.label_name(region) for region in self._result.regions if region not in scored]
         if not missing:
             return ""
         if any(score.has_noise for score in self.overall):
@@ -177,7 +178,8 @@ class SplitScores:
             return "higher" if gain.value > 0 else "lower"
         return "better" if direction * gain.value > 0 else "worse"
 
-    def _label_name(self, label: str) -> str:
+    def label_name(self, label: str) -> str:
+        """Return the name of a region or class for people."""
         if self._result.classification:
             return self._result.classification.labels.get(label, label)
         return brats.LABELS.get(label, label) if self._result.is_brats else label

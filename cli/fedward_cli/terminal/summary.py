@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
+from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
 from fedward_cli.results import MODEL_CARD, TABLES, Result, read_warnings
 from fedward_cli.runs.folder import Folder
@@ -31,6 +32,7 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
         yield from _scores(split, in_detail=split is board[0] or split.split == "external")
     yield from decisions(result)
     yield from cautions(board)
+    yield from weaknesses(board, result)
     if result.metric and result.model and result.model.round < result.rounds_done:
         yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
     yield from _files(result, folder)

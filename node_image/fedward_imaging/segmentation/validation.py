@@ -16,11 +16,12 @@ from fedward.scores import CaseScores
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
+from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.region_metrics import metric_names
+from fedward_protocol.scores.region_metrics import EXCESS, metric_names
 
 _TEST_TOLERANCE_MM = 1.0
 
@@ -68,6 +69,8 @@ def score_cases(
             rows.append({})
         task.progress(len(rows) / len(cases), stage="evaluate")
     possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
+    if len(possible) + len(EXCESS) <= evaluation.most_metrics:
+        possible += EXCESS
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
     if evaluation.metric in possible:
         # A site without the region that selects the model still takes part.
@@ -88,20 +91,33 @@ def score_case(
             is_known = ~_voxels(truth, parts[:, index] == UNKNOWN)
             ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
     postprocess(found, network, plan)
-    return score_segmentation(found, truth, parts, case["origin"].spacing, plan)
+    excess = Excess()
+    return score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess) | excess.shares()
 
 
 def score_segmentation(
-    found: Segmentation, truth: NDArray[Any], parts: NDArray[np.uint8], spacing: Sequence[float], plan: Plan
+    found: Segmentation,
+    truth: NDArray[Any],
+    parts: NDArray[np.uint8],
+    spacing: Sequence[float],
+    plan: Plan,
+    excess: Excess | None = None,
 ) -> dict[str, float]:
-    """Score against the result of `label_parts`, without undrawn regions and voxels that are marked to be ignored."""
+    """Score against the result of `label_parts`, without undrawn regions and voxels that are marked to be ignored.
+
+    Each region is also added to `excess`.
+    """
     names = region_names(plan.data)
 
     def masks() -> Iterator[tuple[str, Mask, Mask]]:
         for index, membership in enumerate(parts.T):
             if not (membership == UNKNOWN).all():
                 is_known = ~_voxels(truth, membership == UNKNOWN)
-                yield names[index], _voxels(truth, membership == INSIDE), found.mask(index) & is_known
+                drawn = _voxels(truth, membership == INSIDE)
+                predicted = found.mask(index) & is_known
+                if excess:
+                    excess.add(drawn, predicted)
+                yield names[index], drawn, predicted
 
     return score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
 

@@ -12,6 +12,16 @@ MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.reg
 _ET_PRESENT = "dice_et_present"
 """`dice_et` without the cases that have no enhancing tumour."""
 
+TOO_LARGE = "too_large"
+"""The share of a case's regions whose prediction has over `MOST_VOLUME_RATIO` times the label's voxels."""
+TOO_MANY_PIECES = "too_many_pieces"
+"""Likewise for over `MOST_PIECES_RATIO` times the label's connected components, plus `SPARE_PIECES`."""
+EXCESS = (TOO_LARGE, TOO_MANY_PIECES)
+"""These serve the warnings about a poor model, and are in no table of scores."""
+MOST_VOLUME_RATIO = 2
+MOST_PIECES_RATIO = 3
+SPARE_PIECES = 5
+
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
     """Return the metrics that a case can have, in a job that allows `most`."""

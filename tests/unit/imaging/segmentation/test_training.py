@@ -105,7 +105,7 @@ def test_a_site_without_the_selecting_region_trains_and_does_not_score_it(tmp_pa
     plan = a_plan(evaluation={"metric": "dice_spleen"}, localSteps=1)
     data = write_dataset(tmp_path / "data", two_organs() % 2, undrawn=["spleen"])
     _, result = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path)
-    assert set(result["metrics"]) == {"dice", "hd95", "dice_liver", "hd95_liver"}
+    assert set(result["metrics"]) == {"dice", "hd95", "dice_liver", "hd95_liver", "too_large", "too_many_pieces"}
 
 
 def test_softmax_with_overlapping_regions_is_refused(tmp_path):

@@ -34,7 +34,7 @@ def test_training_lowers_the_loss_and_raises_dice(data, model, tmp_path):
     assert rounds[2]["loss"] < rounds[0]["loss"]
     assert rounds[3]["metrics"]["dice"][0] > rounds[0]["metrics"]["dice"][0] + 0.2
     names = {f"{metric}{region}" for metric in ("dice", "hd95") for region in ("", "_wt", "_tc", "_et")}
-    assert set(rounds[0]["metrics"]) == names | {"dice_et_present"}
+    assert set(rounds[0]["metrics"]) == names | {"dice_et_present", "too_large", "too_many_pieces"}
     steps = [each["fraction"] for each in progress if each["stage"] == "train"]
     assert steps == [step / 12 for step in range(1, 13)] * 3
     assert all(each["data_wait"] > 0 and "amp_scale" not in each for each in progress if each["stage"] == "train")
