@@ -28,7 +28,7 @@ from sklearn.preprocessing import StandardScaler
 
 from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
-from bench.hospitals import hold_out_test_patients
+from bench.data_sets import hold_out_test_patients
 from bench.noisy_scores import cost_of_noise
 from bench.paper import read_plan
 from fedward_imaging.classification import head

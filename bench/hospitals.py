@@ -4,6 +4,9 @@
 nnU-Net's layout. ARMS are shell patterns such as `plain,alone-*`. Fields such as `rounds.count=15` shorten the
 federation's training, and the other arms follow it. Run it again to resume. OUT (out/hospitals by default) gets the
 runs and `table.md`.
+
+DIR can also be the folder above the public data sets of `data_sets.py`. ARMS are then patterns of their names, and
+`table.md` has one row for the federation on each.
 """
 
 from __future__ import annotations
@@ -26,15 +29,14 @@ from scipy import stats
 
 from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
+from bench.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
 from bench.paper import SHARING, read_plan
-from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.pretrained import RESNET_18
 
-TEST_SHARE = 0.25
 FEDERATED = "federated"
 PLAIN = "plain"
 DATA = Data(dataset="data")
@@ -57,15 +59,42 @@ class Arm:
 
 
 def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *fields: str) -> Iterator[Row]:
-    hospitals = sorted(path.parent for path in Path(source).glob("*/dataset.json")) if source else []
-    if len(hospitals) < 2:
-        sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
     folder = Path(out).resolve()
-    sites = {each.name: hold_out_test_patients(each, folder / "data" / each.name) for each in hospitals}
-    results: dict[str, dict[str, Any]] = {}
     settings = {key: json.loads(value) for key, _, value in (each.partition("=") for each in fields)}
+    if source and any(Path(source, name).is_dir() for name, _ in DATA_SETS.values()):
+        return of_data_sets(Path(source), folder, wanted, settings)
+    if not source or len(hospitals_in(Path(source))) < 2:
+        sys.exit("name a folder with a data set for each hospital: python -m bench hospitals brain-tumour")
+    return of_arms(of_hospitals(Path(source), folder / "data"), folder, wanted, settings)
+
+
+def is_among(name: str, patterns: str) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns.split(","))
+
+
+def of_data_sets(source: Path, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:
+    """Train the federation on each data set that is there."""
+    lines = ["| data | sites | test patients | network | CPU minutes | Dice (95 % interval) |", "|---" * 6 + "|"]
+    for name, (data, make_sites) in DATA_SETS.items():
+        out = folder / name
+        if (source / data).is_dir() and (is_among(name, wanted) or (out / f"{FEDERATED}.json").exists()):
+            sites = make_sites(source / data, out / "data")
+            result = result_of(FEDERATED, Arm(sites, settings), out, sites)
+            dice = [each for site in result["dice"].values() for each in site.values()]
+            low, high = stats.ttest_1samp(dice, 0).confidence_interval()
+            network = read_plan(out / FEDERATED).model.network.name
+            cells = [name, len(sites), len(dice), network, f"{result['seconds'] / 60:.1f}"]
+            lines.append(f"| {' | '.join(map(str, cells))} | {np.mean(dice):.3f} ({low:.3f} to {high:.3f}) |")
+            (folder / "table.md").write_text("\n".join(lines) + "\n", encoding="utf-8")
+            yield Row(f"Dice: {name}", mean(result["dice"]))
+            yield Row("its CPU time", result["seconds"] / 60, "min")
+
+
+def of_arms(sites: Sites, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:
+    """Train the federation on one data set, and the arms to compare it with."""
+    results: dict[str, dict[str, Any]] = {}
     for name, arm in arms(sites, folder, settings).items():
-        is_wanted = name == FEDERATED or any(fnmatchcase(name, pattern) for pattern in wanted.split(","))
+        is_wanted = name == FEDERATED or is_among(name, wanted)
         if is_wanted or (folder / f"{name}.json").exists():
             length = {} if name == FEDERATED else length_of(arm, read_plan(folder / FEDERATED), sites)
             results[name] = result_of(name, Arm(arm.sites, {**arm.settings, **length}), folder, sites)
@@ -75,13 +104,6 @@ def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *field
     if "pooled" in results:
         ratio = mean(results[FEDERATED]["dice"]) / mean(results["pooled"]["dice"])
         yield Row("federated to pooled", ratio, "x", 0.98, at_least=True)
-
-
-def hold_out_test_patients(source: Path, folder: Path) -> Path:
-    """Return the folder of a hospital's other patients; its test patients are beside it in `test`."""
-    if not folder.exists():
-        split_dataset(source, folder, sites=1, test=TEST_SHARE)
-    return folder / "north"
 
 
 def arms(sites: Mapping[str, Path], folder: Path, settings: Mapping[str, Any]) -> dict[str, Arm]:
@@ -136,7 +158,7 @@ def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> d
             options += [f"--set={key}={json.dumps(value)}" for key, value in arm.settings.items()]
             seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name)
             cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite")
-        dice = {site: score(site, path.with_name("test"), found) for site, path in sites.items()}
+        dice = {site: score(site, test, found) for site, test in test_folders(sites).items()}
         stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
     return json.loads(stored.read_text())
 
@@ -154,11 +176,16 @@ def length_of(arm: Arm, federated: Plan, sites: Mapping[str, Path]) -> dict[str,
     return rounds | {"training.localSteps": training.local_epochs * steps}
 
 
+def test_folders(sites: Sites) -> dict[str, Path]:
+    """Return the test patients by the name of their source, which several sites may share."""
+    return {path.parent.name: path.with_name("test") for path in sites.values()}
+
+
 def test_images(sites: Mapping[str, Path], folder: Path) -> Path:
     """Copy the test images of all hospitals into one folder, so that one command predicts them."""
     folder.mkdir(exist_ok=True)
-    for name, site in sites.items():
-        for file in site.with_name("test").glob("imagesTr/*"):
+    for name, test in test_folders(sites).items():
+        for file in test.glob("imagesTr/*"):
             shutil.copyfile(file, folder / f"{name}-{file.name}")
     return folder
 

@@ -11,7 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from bench import Row
-from bench.hospitals import Arm, hold_out_test_patients, mean, result_of
+from bench.data_sets import hold_out_test_patients
+from bench.hospitals import Arm, mean, result_of
 
 PRIVATE = {"training.differentialPrivacy.targetEpsilon": 8}
 ARMS = {"automatic": PRIVATE, "unet": PRIVATE | {"model.network.name": "DynUNet"}}
