@@ -10,10 +10,18 @@ from fedward_autoconfig.sides import sided_axes
 _AXES = {2: ("horizontal", "vertical"), 3: ("left-right", "front-back", "foot-head")}
 _QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "noise": 0.0, "intensity": 0.1}
 _SLICES = {"probability": 0.7, "rotation": 20.0, "scaling": 0.25, "translation": 0.1, "gamma": 0.3, "intensity": 0.2}
+_PARTS = {"probability": 0.3, "rotation": 15.0, "scaling": 0.15, "gamma": 0.3, "noise": 0.0, "intensity": 0.1}
 _FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
 
 
-def choose_mirror(draft: Draft, pool: Pool) -> None:
+def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
+    """Return whether a quick 3D network sees only parts of a scan, whose positions do not give a region away."""
+    if geometry is None or not draft.is_quick or draft.is_private or draft.has_slice_network:
+        return False
+    return len(geometry.patch) == 3 and geometry.shows_a_part
+
+
+def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) -> None:
     """Choose `training.mirror`: never an axis along which labels differ by their side."""
     axes = range(pool.dimensions)
     names = {label.name for site in pool.sites.values() for label in site.labels}
@@ -24,7 +32,7 @@ def choose_mirror(draft: Draft, pool: Pool) -> None:
 
     mirror = [axis for axis in axes if axis not in sided]
     reason = "no label belongs to one side"
-    if draft.is_quick and draft.has_resnet and 0 in mirror:
+    if draft.is_quick and (draft.has_slice_network or _trains_on_parts(draft, geometry)) and 0 in mirror:
         mirror = [0]
         reason = "no label belongs to one side; a short training gains from the fixed orientation of the other axes"
     elif draft.is_quick:
@@ -39,9 +47,12 @@ def choose_mirror(draft: Draft, pool: Pool) -> None:
 
 def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     """Choose `training.augmentation` and `training.foregroundFraction`."""
-    if draft.has_resnet and not draft.is_private:
+    if draft.has_slice_network and not draft.is_private:
         settings = _SLICES
-        reason = "a ResNet soon overfits slices whose geometry and intensities do not vary"
+        reason = "a pretrained encoder soon overfits slices whose geometry and intensities do not vary"
+    elif _trains_on_parts(draft, geometry):
+        settings = _PARTS
+        reason = "a crop shows a part of a scan, so the network must recognise a region in any position and contrast"
     elif draft.is_quick or draft.is_private:
         settings = _QUICK
         reason = "a short training hardly overfits, so only contrast and brightness vary"
@@ -52,7 +63,10 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     for name, value in settings.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{name}", value, reason)
 
-    if draft.is_quick and geometry.crops_per_scan > 2:
+    if _trains_on_parts(draft, geometry):
+        reason = "most crops lie anywhere, so that the network learns to leave healthy tissue unmarked"
+        draft.choose("training.foregroundFraction", 0.33, reason)
+    elif draft.is_quick and geometry.shows_a_part:
         reason = "a crop shows a part of a scan, and a short training must meet small regions often"
         draft.choose("training.foregroundFraction", 0.5, reason)
     else:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
-from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.plan.model import SLICE_NETWORKS
 
 Effort = Literal["quick", "full"]
 T = TypeVar("T")
@@ -74,8 +74,8 @@ class Draft:
         return self.is_private or not self.filters.isdisjoint({"gaussianNoise", "svt"})
 
     @property
-    def has_resnet(self) -> bool:
-        return bool(self.get("model.network.name") == RESNET_UNET)
+    def has_slice_network(self) -> bool:
+        return self.get("model.network.name") in SLICE_NETWORKS
 
     def get(self, field: str) -> Any:
         """Return the value of a field, or None if it has none yet."""
@@ -102,6 +102,12 @@ class Draft:
         section[key] = _as_json(value)
         self.choices.append(Choice(field, _as_json(value), reason))
         return value
+
+    def explain(self, field: str, text: str) -> None:
+        """Add to the reason of a field, if the rules chose it."""
+        self.choices = [
+            replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
+        ]
 
 
 def show_size(lengths: Iterable[float]) -> str:

@@ -16,8 +16,8 @@ _FEATURES_PER_GIB = {2: 127.5e6, 3: 140e6}
 _LARGEST_PATCH = {2: 2048**2, 3: 256**3}
 _QUICK_CROP_WORK = {2: 0.7e9, 3: 1.5e9}
 """Most arithmetic for one crop at quick effort, so that the budget lasts for enough steps."""
-_QUICK_CROPS_PER_SCAN = 8
-"""Larger scans are resampled at quick effort: a crop of a volume then spans half of each axis."""
+_QUICK_CROPS_PER_SCAN = 4
+"""Larger scans are resampled at quick effort, so that a crop has enough context."""
 _THICK = 3
 """Ratio of spacings above which slices count as thick."""
 _SMALLEST_BATCH = 2
@@ -50,6 +50,11 @@ class Geometry:
     def crops_per_scan(self) -> float:
         """How many crops cover the median scan."""
         return math.prod(max(1.0, length / crop) for length, crop in zip(self.shape, self.patch, strict=True))
+
+    @property
+    def shows_a_part(self) -> bool:
+        """Whether a crop shows less than half of the median scan."""
+        return self.crops_per_scan > 2
 
 
 def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memory_gib: float) -> Geometry:

@@ -17,6 +17,7 @@ from fedward_autoconfig.geometry import choose_geometry
 from fedward_autoconfig.pool import Pool, pool_sites
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.regions import choose_regions
+from fedward_autoconfig.resolution import state_ceilings
 from fedward_autoconfig.schedule import choose_schedule
 from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
@@ -89,7 +90,8 @@ def _configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     else:
         geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
-    choose_mirror(draft, pool)
+    state_ceilings(draft, pool)
+    choose_mirror(draft, pool, geometry)
     choose_mirrored_prediction(draft)
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)

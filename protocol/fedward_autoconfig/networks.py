@@ -9,7 +9,7 @@ from typing import Any
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.topology import Size, Topology, plan_kernels, plan_strides
 from fedward_protocol.plan import Network
-from fedward_protocol.plan.model import RESNET_UNET
+from fedward_protocol.plan.model import SLICE_NETWORKS
 
 _FEWEST_STAGES = 3
 """DynUNet refuses fewer."""
@@ -44,7 +44,8 @@ def topology_for(draft: Draft, patch: Size, spacing: Sequence[float], *, exact: 
     if name == "DynUNet":
         return dynunet(draft, args, patch, spacing, exact=exact)
     if name not in _OVERHEADS:
-        raise ConfigurationError(f"model.network.name is {name!r}; use DynUNet, {RESNET_UNET}, {', '.join(_OVERHEADS)}")
+        known = ", ".join(["DynUNet", *SLICE_NETWORKS, *_OVERHEADS])
+        raise ConfigurationError(f"model.network.name is {name!r}; use {known}")
     filters = _filters(name, args)
     halvings = [(2,) * len(patch)] * (len(filters) - 1)
     if name in ("UNet", "AttentionUnet"):

@@ -10,10 +10,16 @@ from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
 from fedward_protocol.plan import Data
+from fedward_protocol.plan.model import MOBILENET_UNET
+from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
+_MOBILENET_WORK = 1.6e12
+"""Its steps are so cheap that it learns as much from this."""
+_WHOLE_SCAN_WORK = 2.1e12
+"""Enough for a 3D network that sees most of a scan in each crop."""
 _FULL_STEPS = 250_000
 """Steps of all sites together at full effort: as many as nnU-Net takes."""
 _PRIVATE_EPOCHS = 50
@@ -26,6 +32,8 @@ _FEWEST_EVALUATIONS = 5
 """The fewest evaluations of trained models, so that there is progress to show and a model to select."""
 _SCORING_WORK = 20
 """For each output and voxel of the original grid: resampling and metrics."""
+_WORK_PER_CASE = 2e8
+"""Whatever its size: single windows use a CPU poorly, and distances between surfaces take time."""
 _MOST_EPOCHS = 1000
 _MOST_MOMENTUM = 0.6
 _MOMENTUM_ROUNDS = 15
@@ -76,7 +84,8 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
     _choose_optimizer(draft, recipe)
-    if draft.is_quick and draft.get("training.amp") is not False:
+    # Neither speed nor accuracy of a MobileNet has been measured in bfloat16.
+    if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
@@ -99,7 +108,7 @@ def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int
     epoch = samples / geometry.batch_size
     limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
-        affordable = _QUICK_WORK / (geometry.batch_size * geometry.crop_work)
+        affordable = _quick_work(draft, geometry) / (geometry.batch_size * geometry.crop_work)
         limits.append((affordable, "the budget of a short training on two CPU cores"))
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
@@ -108,6 +117,13 @@ def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int
     if draft.is_private and draft.get("model.network.args.linear"):
         limits.append((_HEAD_EPOCHS * epoch, "enough for a linear head"))
     return min(limits)
+
+
+def _quick_work(draft: Draft, geometry: Geometry) -> float:
+    if draft.get("model.network.name") == MOBILENET_UNET:
+        return _MOBILENET_WORK
+    sees_whole_scans = len(geometry.patch) == 3 and not draft.has_slice_network and not geometry.shows_a_part
+    return _WHOLE_SCAN_WORK if sees_whole_scans and not draft.has_noise else _QUICK_WORK
 
 
 def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], total_steps: float) -> list[int]:
@@ -140,6 +156,8 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
     elif draft.get("model.network.args.linear"):
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
+    elif draft.get("model.initial") is None and draft.get("model.network.pretrained") == MOBILENET_V3.name:
+        draft.choose("training.optimizer.lr", 2e-3, "larger steps erase what the encoder has learnt")
     elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     else:
@@ -155,10 +173,10 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     the advance by 1 / (1 - β).
     """
     # Momentum moves the weights away from the running statistics of batch normalisation, which are only averaged.
-    # That was measured to be harmless for a ResNetUNet alone.
+    # That was measured to be harmless for the slice networks alone.
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
-    is_suitable = has_instance_norm or draft.has_resnet
+    is_suitable = has_instance_norm or draft.has_slice_network
     if not draft.is_quick or draft.has_noise or not is_suitable or rounds < _MOMENTUM_ROUNDS:
         return
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
@@ -175,4 +193,4 @@ def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:
     if draft.get("model.network.args.mirror_axis") is not None:
         windows *= 2
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
-    return windows * geometry.crop_work / 3 + scoring
+    return windows * geometry.crop_work / 3 + scoring + _WORK_PER_CASE

@@ -1,4 +1,4 @@
-"""Choose a pretrained 2D network for pictures and for volumes of thick slices, with its spacing, patch and batch."""
+"""Choose a pretrained 2D network for pictures and for all but small volumes, with its spacing, patch and batch."""
 
 from __future__ import annotations
 
@@ -8,40 +8,56 @@ from collections.abc import Sequence
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, choose_spacing, feature_capacity
 from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.topology import Size
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan.model import RESNET_UNET
-from fedward_protocol.pretrained import RESNET_18
+from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 
 _THICK_SLICES = 2
 """Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
+_MOST_VOXELS_IN_3D = 64**3
+"""Of a larger scan, an affordable 3D crop shows less than a quarter, and its network marks healthy tissue."""
 _MULTIPLE = 16
 """The network halves a slice four times."""
 _SMALLEST_SIDE = 4 * _MULTIPLE
 _CROP_PIXELS = {"quick": 128**2, "full": 512**2}
 _LONGEST_SIDE = 2048
+_KEPT_DICE = 0.985
+"""Resampling leaves every label's masks this Dice, if the limits on crops allow it."""
 _FEWEST_PIXELS_ACROSS = 8
-"""Resampling leaves a label at least this thick."""
-_MOST_CROPS_PER_SLICE = 8
-"""Thin labels keep a finer spacing only up to this size of a slice, so that a crop has enough context."""
+"""A thinner label is not shrunk if its site does not measure what that costs, and is enlarged if a slice is small."""
+_MOST_ENLARGEMENT = 1.5
+_CROPS_PER_SLICE = 8
+"""A crop shows at least so much of a slice, for context, unless all labels are thin."""
+_THICKNESSES_PER_CROP = 8
+"""Labels are thin if the side of a crop is so many times the thickest."""
+_MOST_CROPS_PER_SLICE = 64
+_MOST_CROPS_PER_SCAN = 600
+"""A short training would see too little of larger scans, and spend its time on scoring them."""
+_FINER = 1.02
+"""Ratio of neighbouring spacings in the search."""
+_LEAST_VIEW = 0.8
+"""The share of a slice's side that a crop shows after enlarging."""
+_NOTABLE_RATIO = 1.2
+"""Of spacings; for less, a scan is not resampled."""
 _SHRINKING = 1.2
 """Ratio of pixels from which resizing counts as making a picture smaller."""
 _BATCH_SIZE = 8
 _PRIVATE_BATCH_SIZE = 16
 _FEATURES_PER_PIXEL = 210
-_WORK_PER_PIXEL = 12_600
+_WORK_PER_PIXEL = {RESNET_UNET: 12_600, MOBILENET_UNET: 4_400}
 _WORK_PER_OUTPUT = 150
-"""Both are in the unit of `Topology.work`: the wide convolutions of a ResNet use a CPU better than a narrow U-Net's."""
+"""Both are in the unit of `Topology.work`, and follow the CPU time of a step rather than its arithmetic."""
 
 
 def uses_slices(draft: Draft, pool: Pool) -> bool:
-    """Return whether the job trains a ResNetUNet: because it names one, or because that suits its data and effort."""
+    """Return whether the job trains a slice network: because it names one, or because that suits data and effort."""
     if draft.get("model.network") is not None:
-        return bool(draft.get("model.network.name") == RESNET_UNET)
+        return draft.has_slice_network
     if draft.starts_from_resnet:
         return True
     # These were chosen with a DynUNet in mind, or name its tensors.
-    given = ("training.patch", "training.spacing", "model.initial", "model.local", "model.trainable")
+    given = ("training.patch", "model.initial", "model.local", "model.trainable")
     if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
         return False
     # Noise on millions of parameters would erase the pretraining.
@@ -49,9 +65,24 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
         return False
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
+    if not _keeps_slices(draft, pool, across):
+        return False
     shape = pool.shape(pool.spacing)
-    is_thick = across is None or all(pool.spacing[across] >= _THICK_SLICES * pool.spacing[axis] for axis in plane)
-    return is_thick and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+    suits_3d = across is not None and not _is_thick(pool, across) and math.prod(shape) <= _MOST_VOXELS_IN_3D
+    return not suits_3d and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+
+
+def _keeps_slices(draft: Draft, pool: Pool, across: int | None) -> bool:
+    """Return whether a given spacing leaves the slices about as they are; a slice network does not resample them."""
+    check_dimensions(draft, pool)
+    given = draft.get("training.spacing")
+    if given is None or across is None:
+        return True
+    return bool(1 / _NOTABLE_RATIO <= given[across] / pool.spacing[across] <= _NOTABLE_RATIO)
+
+
+def _is_thick(pool: Pool, across: int) -> bool:
+    return all(pool.spacing[across] >= _THICK_SLICES * pool.spacing[axis] for axis in _plane(pool, across))
 
 
 def _trains_only_a_head(draft: Draft, pool: Pool) -> bool:
@@ -62,12 +93,12 @@ def _trains_only_a_head(draft: Draft, pool: Pool) -> bool:
 
 
 def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> Geometry:
-    """Choose `model.network`, the spacing or resizing, `training.patch` and `training.batchSize` of a ResNetUNet."""
+    """Choose `model.network`, the spacing or resizing, `training.patch` and `training.batchSize` for slices."""
     check_dimensions(draft, pool)
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
     trains_only_a_head = _trains_only_a_head(draft, pool)
-    _choose_network(draft, pool, across)
+    name = _choose_network(draft, pool, across, is_linear=trains_only_a_head)
     if trains_only_a_head:
         _choose_private_head(draft)
 
@@ -91,14 +122,14 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
         raise ConfigurationError("no crop fits the memory; raise model.auto.memory, or set a smaller training.patch")
     reason = "batch normalisation needs several crops" if fitting >= _BATCH_SIZE else "as many as fit the memory"
     batch_size = draft.choose("training.batchSize", min(_BATCH_SIZE, fitting), reason)
-    return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL + _WORK_PER_OUTPUT * outputs))
+    return Geometry(shape, patch, batch_size, outputs, pixels * (_WORK_PER_PIXEL[name] + _WORK_PER_OUTPUT * outputs))
 
 
 def choose_mirrored_prediction(draft: Draft) -> None:
-    """Let a ResNetUNet that the rules chose also predict the mirror image, if it trains on mirrored slices."""
+    """Let a slice network that the rules chose also predict the mirror image, if it trains on mirrored slices."""
     is_chosen = any(choice.field == "model.network.name" for choice in draft.choices)
     axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
-    if draft.has_resnet and is_chosen and axes:
+    if draft.has_slice_network and is_chosen and axes:
         reason = "the mean with the prediction for the mirror image is a little better than either"
         draft.choose("model.network.args.mirror_axis", axes[0], reason)
 
@@ -120,18 +151,24 @@ def _plane(pool: Pool, across: int | None) -> list[int]:
     return [axis for axis in range(pool.dimensions) if axis != across]
 
 
-def _choose_network(draft: Draft, pool: Pool, across: int | None) -> None:
+def _choose_network(draft: Draft, pool: Pool, across: int | None, *, is_linear: bool) -> str:
     is_given = draft.get("model.network") is not None
-    reason = "a U-Net on a ResNet-18 learns most from pictures in a short training"
-    if across is not None:
+    reason = "a 2D U-Net on a pretrained encoder learns most from pictures in a short training"
+    if across is not None and _is_thick(pool, across):
         ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
         reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
-    draft.choose("model.network.name", RESNET_UNET, reason)
+    elif across is not None:
+        reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
+    # A MobileNetUNet has no linear head, and was not measured from random weights.
+    needs_resnet = is_linear or draft.starts_from_resnet or draft.has_sites_of_0_3 or not draft.has_pretrained
+    name = draft.choose("model.network.name", RESNET_UNET if needs_resnet else MOBILENET_UNET, reason)
     if across is not None:
         draft.choose("model.network.args.slice_axis", across, "the axis with the largest spacing")
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
-        reason = f"the encoder starts from {RESNET_18.credit()}, which few cases and steps cannot replace"
-        draft.choose("model.network.pretrained", RESNET_18.name, reason)
+        weights = SLICE_NETWORKS[name]
+        reason = f"the encoder starts from {weights.credit()}, which few cases and steps cannot replace"
+        draft.choose("model.network.pretrained", weights.name, reason)
+    return name
 
 
 def _choose_private_head(draft: Draft) -> None:
@@ -147,13 +184,19 @@ def _resizes(draft: Draft, pool: Pool) -> bool:
         return False
     if not any(site.is_in_pixels for site in pool.sites.values()):
         return False
-    pixels = math.prod(_resized_shape(draft, pool))
-    for site in pool.sites.values():
-        step = math.sqrt(math.prod(site.extent) / pixels)
-        thinnest = min((label.thickness for label in site.labels if label.thickness), default=math.inf)
-        if _pixels(site) > _SHRINKING * pixels and thinnest / step < _FEWEST_PIXELS_ACROSS:
-            return False
-    return True
+    size = _resized_shape(draft, pool)
+    shrunk = [site for site in pool.sites.values() if _pixels(site) > _SHRINKING * math.prod(size)]
+    return all(_keeps_labels(draft, site, Grid(size=size)) for site in shrunk)
+
+
+def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:
+    """Return whether a site's masks lose next to nothing on a grid."""
+    regions = draft.get("data.regions")
+    factor = grid.coarsening(site)
+    unmeasured = [label.thickness for label in trained_labels(regions, site) if label.kept_dice is None]
+    thinnest = min(filter(None, unmeasured), default=math.inf)
+    is_visible = factor == 1 or thinnest / (factor * min(site.spacing)) >= _FEWEST_PIXELS_ACROSS
+    return is_visible and all(ceiling >= _KEPT_DICE for ceiling in ceilings(regions, [site], grid).values())
 
 
 def _resized_shape(draft: Draft, pool: Pool) -> Size:
@@ -172,21 +215,53 @@ def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float
     """Return a spacing at which a crop shows a whole slice, unless a thin label needs a finer one."""
     spacing = [min(float(f"{step:.6g}"), COARSEST_SPACING) for step in pool.spacing]
     reason = f"the median of {pool.cases} cases"
-    area = math.prod(pool.extent[axis] for axis in plane)
-    step = math.sqrt(area / _CROP_PIXELS[draft.effort])
-    aim = "a crop shows a whole slice"
-    thicknesses = [label.thickness for site in pool.sites.values() for label in site.labels if label.thickness]
-    if thicknesses and min(thicknesses) / _FEWEST_PIXELS_ACROSS < step:
-        step = max(min(thicknesses) / _FEWEST_PIXELS_ACROSS, step / math.sqrt(_MOST_CROPS_PER_SLICE))
-        aim = "a crop has enough context, and the thinnest label stays visible"
+    finest = min(spacing[axis] for axis in plane)
+    whole = math.sqrt(math.prod(pool.extent[axis] for axis in plane) / _CROP_PIXELS[draft.effort])
+    step = _coarsest_step(draft, pool, plane, whole)
     # A smaller gain is not worth the blur.
-    if draft.is_quick and step > 1.2 * min(spacing[axis] for axis in plane):
+    if draft.is_quick and step > _NOTABLE_RATIO * finest:
+        aim = "a crop shows a whole slice" if step == whole else "a crop has enough context, and thin labels remain"
         reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
-        for axis in plane:
-            spacing[axis] = min(max(spacing[axis], float(f"{step:.3g}")), COARSEST_SPACING)
+        spacing = _within_slices(spacing, plane, step)
+    elif draft.is_quick and finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
+        reason = f"finer than the scans' {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
+        spacing = [float(f"{step:.3g}") if axis in plane else own for axis, own in enumerate(spacing)]
     if pool.dimensions == 3:
         reason += "; each scan keeps its own slices"
     return spacing, reason
+
+
+def _within_slices(spacing: Sequence[float], plane: Sequence[int], step: float) -> list[float]:
+    """Return a spacing that is no finer than `step` along the axes of a slice."""
+    step = min(float(f"{step:.3g}"), COARSEST_SPACING)
+    return [max(own, step) if axis in plane else own for axis, own in enumerate(spacing)]
+
+
+def _thicknesses(draft: Draft, pool: Pool) -> list[float]:
+    labels = (label for site in pool.sites.values() for label in trained_labels(draft.get("data.regions"), site))
+    return [label.thickness for label in labels if label.thickness]
+
+
+def _coarsest_step(draft: Draft, pool: Pool, plane: Sequence[int], whole: float) -> float:
+    """Return the largest spacing that keeps all labels, from `whole`, at which a crop shows a slice, to the limits."""
+    slices = math.prod(length for axis, length in enumerate(pool.shape(pool.spacing)) if axis not in plane)
+    affordable = whole / math.sqrt(min(_MOST_CROPS_PER_SLICE, _MOST_CROPS_PER_SCAN / slices))
+    thickest = max(_thicknesses(draft, pool), default=math.inf)
+    spanning = _THICKNESSES_PER_CROP * thickest / math.sqrt(_CROP_PIXELS[draft.effort])
+    limit = max(affordable, min(whole / math.sqrt(_CROPS_PER_SLICE), spanning))
+    step = whole
+    while step > limit:
+        grid = Grid([step if axis in plane else own for axis, own in enumerate(pool.spacing)])
+        if all(_keeps_labels(draft, site, grid) for site in pool.sites.values()):
+            break
+        step = max(limit, step / _FINER)
+    return step
+
+
+def _enlarged_step(draft: Draft, pool: Pool, finest: float, whole: float) -> float:
+    """Return the spacing that the thinnest label needs, while a crop still shows most of a slice."""
+    needed = min(_thicknesses(draft, pool), default=math.inf) / _FEWEST_PIXELS_ACROSS
+    return max(needed, finest / _MOST_ENLARGEMENT, _LEAST_VIEW * whole)
 
 
 def _patch(draft: Draft, shape: Size, plane: Sequence[int]) -> Size:

@@ -12,7 +12,7 @@ import yaml
 from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
 from hack.kube.waiting import wait_until
 from sklearn.metrics import roc_auc_score
-from tests.e2e import liver_scans
+from tests.e2e import lesion_pictures, liver_scans
 from tests.unit.imaging.classification.factories import (
     PRIVATE_PATIENTS,
     PRIVATE_SPEC,
@@ -21,13 +21,15 @@ from tests.unit.imaging.classification.factories import (
 )
 
 from fedward_operator.conditions import find
+from fedward_protocol.pretrained import MOBILENET_V3
 
 pytestmark = pytest.mark.e2e
 
-CLAIMS = {"south": ("dicom-export", "liver-scans", "lesions"), "west": ("liver-scans", "lesions")}
+CLAIMS = {"south": ("dicom-export", "liver-scans", "lesions", "photos"), "west": ("liver-scans", "lesions", "photos")}
 """South starts from DICOM, west from NIfTI. The names are those of examples/import-job.yaml."""
 LIVER = {"name": "liver", "volume": {"persistentVolumeClaim": {"claimName": "liver-scans"}}, "share": "statistics"}
 LESIONS = {"name": "lesions", "volume": {"persistentVolumeClaim": {"claimName": "lesions"}}, "share": "statistics"}
+PHOTOS = {"name": "photos", "volume": {"persistentVolumeClaim": {"claimName": "photos"}}, "share": "statistics"}
 IMPORT = ROOT / "examples/import-job.yaml"
 
 
@@ -41,7 +43,7 @@ def hospitals(federation):
             claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
             kubectl(site, "apply", "-f", "-", manifest=claim)
     yield sites
-    jobs = ("automatic", "automatic-for-west", "diagnosis")
+    jobs = ("automatic", "automatic-for-west", "diagnosis", "outlines")
     federation.hub.kubectl("delete", "fjob", *jobs, "-n", RESEARCH, "--ignore-not-found")
     kubectl(federation.sites["south"], "delete", "-f", str(IMPORT), "--ignore-not-found", "--wait=false")
     for site in sites:
@@ -56,6 +58,7 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     liver_scans.write_nifti(bound_volume(west, "liver-scans"))
     for number, site in enumerate(hospitals):
         write_pictures(bound_volume(site, "lesions"), 1000 * number, PRIVATE_PATIENTS)
+        lesion_pictures.write_dataset(bound_volume(site, "photos"), 100 * number)
 
     digest = train_once_statistics_are_shared(federation, hospitals)
     assert resend(federation, west) == digest
@@ -75,6 +78,7 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     liver_scans.check_prediction(fedward, model, digest, tmp_path)
 
     classify_and_predict(federation, hospitals, tmp_path / "classification")
+    segment_pictures(federation, hospitals, tmp_path / "pictures")
 
 
 def classify_and_predict(federation, hospitals, folder):
@@ -108,6 +112,32 @@ def classify_and_predict(federation, hospitals, folder):
     assert roc_auc_score([truth[name][0] == "malignant" for name in truth], [found[name] for name in truth]) > 0.6
 
 
+def segment_pictures(federation, hospitals, folder):
+    """Train on pictures of several sizes with the weights in the image, and apply west's copy to new ones."""
+    job = yaml.safe_load((ROOT / "examples/automatic.yaml").read_text())
+    job["metadata"]["name"] = "outlines"
+    job["spec"] |= short_training(hospitals, "photos")
+    federation.hub.kubectl("apply", "-f", "-", manifest=job)
+    status = federation.wait_for_end("outlines")
+
+    assert ended(status) == "Completed", status
+    chosen = {each["field"]: each["value"] for each in status["choices"]}
+    assert (chosen["model.network.pretrained"], chosen["training.resize"]) == (MOBILENET_V3.name, "true")
+    west = hospitals[-1]
+    fedward = partial(federation.fedward, west.cluster)
+    fedward("models", "get", "outlines", "-n", west.namespace, "--out", str(folder / "model"))
+    lesion_pictures.check_prediction(fedward, folder / "model", folder)
+
+
+def short_training(hospitals, dataset):
+    return {
+        "sites": {"names": [site.name for site in hospitals]},
+        "data": {"dataset": dataset},
+        "rounds": {"count": 1},
+        "training": {"localSteps": 40, "batchSize": 4},
+    }
+
+
 def import_dicom(site):
     """Run the example's Job as it is, apart from the image's registry."""
     documents = list(yaml.safe_load_all(IMPORT.read_text()))
@@ -128,18 +158,15 @@ def import_dicom(site):
 def train_once_statistics_are_shared(federation, hospitals):
     """Run the automatic job, and return the SHA-256 of its model."""
     job = yaml.safe_load((ROOT / "examples/automatic.yaml").read_text())
-    job["spec"] |= {
-        "sites": {"names": [site.name for site in hospitals]},
-        "data": {"dataset": "liver"},
-        "rounds": {"count": 1},
-        "training": {"localSteps": 40, "batchSize": 4},
-    }
+    job["spec"] |= short_training(hospitals, "liver")
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
     waiting = wait_until("a verdict", lambda: find(federation.status("automatic").get("conditions", ()), "Admitted"))
     assert waiting["reason"] == "StatisticsMissing"
 
     for site in hospitals:
-        federation.upgrade_site(site.name, *offering(site, LIVER, LESIONS), "--set", "policy.keepCaseScores=true")
+        federation.upgrade_site(
+            site.name, *offering(site, LIVER, LESIONS, PHOTOS), "--set", "policy.keepCaseScores=true"
+        )
     status = federation.wait_for_end("automatic")
 
     assert ended(status) == "Completed", status

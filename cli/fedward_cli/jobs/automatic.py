@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +22,8 @@ from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_close
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
-from fedward_protocol.pretrained import PRETRAINED, RESNET_18
+from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
+from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import Layout
 
@@ -62,17 +64,29 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         if site not in found.statistics:
             causes = (str(each) for each in found.findings if each.warning.sites == (site,))
             raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
-    has_gpu = bool(machine.gpus())
+    limited = _within_gpu_memory(job.job, len(found.statistics))
+    initial = _slice_network_in(job.weights) if job.earlier is None else None
+    if initial == MOBILENET_UNET and limited.spec.model.network is None:
+        limited = _with_network(limited, initial)
+    complete = partial(
+        configured,
+        limited,
+        found.statistics,
+        has_gpu=bool(machine.gpus()),
+        starts_from_resnet=initial == RESNET_UNET,
+        earlier=job.earlier,
+    )
     try:
-        limited = _within_gpu_memory(job.job, len(found.statistics))
-        is_resnet = job.earlier is None and _is_resnet(job.weights)
-        explicit, choices = configured(
-            limited, found.statistics, has_gpu=has_gpu, starts_from_resnet=is_resnet, earlier=job.earlier
-        )
-        if out and _lacks_chosen_weights(job.job, explicit, say):
-            explicit, choices = configured(
-                limited, found.statistics, has_gpu=has_gpu, has_pretrained=False, earlier=job.earlier
-            )
+        explicit, choices = complete()
+        if out and (missing := _missing_weights(job.job, explicit, say)):
+            is_mobilenet = _is_mobilenet(explicit)
+            if is_mobilenet:  # a folder that was filled for version 0.3 has the weights that its sites get
+                explicit, choices = complete(versions=["0.3"])
+            if not is_mobilenet or _missing_weights(job.job, explicit, say):
+                say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {missing}")
+                explicit, choices = complete(has_pretrained=False)
+            else:
+                say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {missing}")
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
@@ -80,19 +94,36 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     return replace(completed, inherited=inherited_fields(choices))
 
 
-def _is_resnet(weights: Path | None) -> bool:
-    """Return whether a file has the weights of a ResNetUNet, as Fedward delivers them."""
+def _slice_network_in(weights: Path | None) -> str | None:
+    """Return the slice network whose weights a file has, as Fedward delivers them."""
     try:
-        return weights is not None and "encoder.bn1.unit" in Layout.read(weights).offsets
+        tensors = Layout.read(weights).offsets if weights else {}
     except RefusedError:  # of another format, which the trainer reads
-        return False
+        return None
+    if "encoder.bn1.unit" not in tensors:
+        return None
+    return MOBILENET_UNET if "encoder.conv_stem.weight" in tensors else RESNET_UNET
 
 
-def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> bool:
-    """Fetch the pretrained weights that the rules chose, and warn if they are not available."""
+def _with_network(job: FederatedJob, name: str) -> FederatedJob:
+    spec = _fields(job)
+    spec["model"]["network"] = {"name": name}
+    return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})
+
+
+def _is_mobilenet(job: FederatedJob) -> bool:
+    return job.spec.model.network is not None and job.spec.model.network.name == MOBILENET_UNET
+
+
+def _missing_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> str | None:
+    """Fetch the pretrained weights that the rules chose, and return why they are not available.
+
+    Raises:
+        InputError: the network cannot do without them.
+    """
     network = explicit.spec.model.network
     if given.spec.model.network or not (network and network.pretrained):
-        return False
+        return None
     from fedward_imaging.training.pretrained import find_weights
 
     weights = PRETRAINED[network.pretrained]
@@ -100,11 +131,10 @@ def _lacks_chosen_weights(given: FederatedJob, explicit: FederatedJob, say: Call
     try:
         find_weights(weights)
     except RefusedError as refused:
-        if weights is not RESNET_18:  # only that network can do without
+        if network.name not in SLICE_NETWORKS:
             raise InputError(refused.detail) from refused
-        say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {refused.detail}")
-        return True
-    return False
+        return refused.detail
+    return None
 
 
 def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:

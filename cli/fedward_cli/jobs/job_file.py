@@ -135,7 +135,8 @@ class JobFile:
             return []
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
         plan = plan or self.plan()
-        return [*cautions(given, plan, self.earlier), *other_split(plan, self.earlier)]
+        sites = self.site_data.statistics.values() if self.site_data else ()
+        return [*cautions(given, plan, self.earlier, sites), *other_split(plan, self.earlier)]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

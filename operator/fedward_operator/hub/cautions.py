@@ -2,29 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
+from fedward_autoconfig.resolution import ceiling_warning
 from fedward_autoconfig.targets import names_show_positive
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
 CONDITION = "SettingsChecked"
 REASON = "SettingsDoubtful"
 
 
-def cautions(given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None) -> list[str]:
+def cautions(
+    given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None, sites: Iterable[Statistics] = ()
+) -> list[str]:
     """Return the warnings about a plan.
 
     Args:
         given: the job's spec as camelCase JSON, before `model.auto` was replaced.
         plan: what runs.
         earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
+        sites: the statistics of those that share them.
     """
     warnings = contradictions(plan, earlier) if earlier else []
     if "auto" not in given.get("model", {}):
         return warnings
+    if too_coarse := ceiling_warning(plan, sites):
+        warnings.append(too_coarse)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
             "nothing records how model.initial prepares its scans, so model.auto derives that from these data; name "

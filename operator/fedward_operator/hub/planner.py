@@ -177,7 +177,7 @@ class Planner:
         warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
         if warnings is not None:
             files["warnings.txt"] = warnings
-        if doubts := cautions(given_fields(spec), plan, earlier):
+        if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values()):
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
 

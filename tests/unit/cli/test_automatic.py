@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.imaging.segmentation.factories import published
 from tests.unit.imaging.survey import sites
 from tests.unit.node.trainer import program_agent as agent
 
@@ -13,6 +14,7 @@ from fedward_cli.jobs.plan import notes
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.runs.folder import Folder, begin
 from fedward_protocol.plan import Training
+from fedward_protocol.pretrained import RESNET_18
 
 
 def start(tmp_path, *overrides):
@@ -101,6 +103,41 @@ def test_without_pretrained_weights_a_run_starts_from_random_ones_and_warns(tmp_
 
     assert (network.name, network.pretrained) == ("ResNetUNet", None)
     assert "training starts from random weights" in capsys.readouterr().out
+
+
+def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(tmp_path, monkeypatch, capsys):
+    copy = tmp_path / "weights" / RESNET_18.name / "model.safetensors"
+    copy.parent.mkdir(parents=True)
+    copy.symlink_to(published(RESNET_18))
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+
+    assert start(tmp_path).plan.model.network.pretrained == RESNET_18.name
+    assert "training uses a ResNetUNet" in capsys.readouterr().out
+
+
+@pytest.mark.torch
+def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    first = start(tmp_path, "model.network.name=MobileNetUNet").plan
+    weights = agent.create_model(first, tmp_path)
+
+    job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+
+    assert configure_job(job, print).plan().model.network == first.model.network
+
+
+def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
+    sites.site(tmp_path / "north")
+
+    def cautions(step):
+        settings = [f"training.spacing=[{step}, {step}, 1]"]
+        return configure_job(
+            load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print
+        ).cautions()
+
+    assert cautions(1) == []
+    assert "even the true masks keep only a Dice of about 0.00 for liver, 0.00 for tumour" in cautions(8)[0]
 
 
 @pytest.mark.torch

@@ -16,14 +16,16 @@ def forward_flops(plan):
     from monai.networks import nets
     from torch.utils.flop_counter import FlopCounterMode
 
+    from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
     from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 
     patch = plan.training.patch
     channels = len(plan.data.modalities)
     outputs = len(plan.data.regions)
     network = plan.model.network
+    own = {"ResNetUNet": ResNetUNet, "MobileNetUNet": MobileNetUNet}
     with torch.device("cpu" if network.name == "SwinUNETR" else "meta"):
-        architecture = ResNetUNet if network.name == "ResNetUNet" else getattr(nets, network.name)
+        architecture = own.get(network.name) or getattr(nets, network.name)
         built = architecture(spatial_dims=len(patch), in_channels=channels, out_channels=outputs, **network.args)
     with FlopCounterMode(display=False) as counter:
         assert built.to("meta")(torch.empty(1, channels, *patch, device="meta")).shape == (1, outputs, *patch)

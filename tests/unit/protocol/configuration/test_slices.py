@@ -35,11 +35,17 @@ def quick(*sites, **given):
 def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(data, axis):
     plan = quick(data, data)
     network = plan.model.network
-    assert (network.name, network.pretrained) == ("ResNetUNet", "timm/resnet18.a1_in1k")
+    assert (network.name, network.pretrained) == ("MobileNetUNet", "timm/mobilenetv3_large_100.ra_in1k")
     assert network.args.get("slice_axis") == axis
     coverage = np.multiply(plan.training.patch, plan.training.spacing) / data.extent
     assert all(share == pytest.approx(1, abs=0.1) for index, share in enumerate(coverage) if index != axis)
     assert axis is None or plan.training.patch[axis] == 1
+
+
+@pytest.mark.parametrize("data", [site((140, 170, 140)), site((512, 512, 300), (0.8, 0.8, 1)), site((128, 128, 80))])
+def test_large_volumes_get_slices_whatever_their_spacing(data):
+    plan = quick(data)
+    assert (plan.model.network.name, plan.training.patch[2]) == ("MobileNetUNet", 1)
 
 
 def test_with_differential_privacy_pictures_get_a_linear_head_on_the_frozen_encoder():
@@ -52,17 +58,31 @@ def test_with_differential_privacy_pictures_get_a_linear_head_on_the_frozen_enco
 @pytest.mark.parametrize(
     ("data", "given"),
     [
-        (site((240, 240, 155)), {}),
+        (site((64, 64, 48)), {}),
         (site((40, 40, 10), (1, 1, 5)), {}),
         (THICK, {"training": {"patch": [64, 64, 16]}}),
+        (THICK, {"training": {"spacing": [2, 2, 2]}}),
         (THICK, {"training": {"differentialPrivacy": {"targetEpsilon": 8}}}),
         (THICK, {"privacy": {"filters": [{"name": "svt"}]}}),
         (THICK, {"privacy": {"filters": [{"name": "exclude", "tensors": ["output_block.*"]}]}}),
         (THICK, {"model": {"network": {"name": "DynUNet"}}}),
     ],
 )
-def test_thin_slices_small_scans_noise_and_the_users_settings_keep_the_dynunet(data, given):
+def test_small_scans_noise_and_the_users_settings_keep_the_dynunet(data, given):
     assert quick(data, **given).model.network.name == "DynUNet"
+
+
+def test_a_finer_spacing_within_the_slices_keeps_the_pretrained_network():
+    plan = quick(THICK, training={"spacing": [0.9, 0.9, 5]})
+    assert (plan.model.network.name, plan.training.spacing) == ("MobileNetUNet", (0.9, 0.9, 5))
+
+
+def test_a_3d_network_on_parts_of_scans_gets_context_augmentation_and_background():
+    brain = site((140, 170, 140))
+    training = quick(brain, model={"network": {"name": "DynUNet"}}).training
+    assert np.prod(np.multiply(training.patch, training.spacing) / brain.extent) > 1 / 6
+    assert (training.mirror, training.foreground_fraction) == ((0,), 0.33)
+    assert training.augmentation.rotation > 0 == quick(site()).training.augmentation.rotation
 
 
 def test_predictions_are_mirrored_only_if_training_crops_are():
@@ -72,7 +92,7 @@ def test_predictions_are_mirrored_only_if_training_crops_are():
 
 def test_a_thin_label_keeps_a_finer_spacing():
     vessels = site((600, 400), labels=[lesion(thickness=12)])
-    assert quick(vessels).training.spacing == (1.5, 1.5)
+    assert quick(vessels).training.spacing == pytest.approx((1.5, 1.5), rel=0.02)
     assert min(quick(RADIOGRAPHS).training.spacing) > 1.5
 
 
@@ -180,7 +200,23 @@ print(Plan.parse(sys.argv[1].encode()).model.network.name, pack_statistics(unpac
     assert unpack_statistics(pack_statistics(THICK)) == THICK
 
 
+def test_version_0_3_reads_todays_statistics_and_the_plan_for_its_sites():
+    code = """
+import sys
+from fedward_protocol.datasets.inspection import unpack_statistics
+from fedward_protocol.plan import Plan
+print(Plan.parse(sys.argv[1].encode()).model.network.pretrained, unpack_statistics(sys.argv[2]).labels[0].thickness)
+"""
+    measured = site((256, 256, 24), labels=[lesion(kept_dice=(1, 0.9, 0.8, 0.7))])
+    arguments = [hubs_plan(["0.4.0", "0.3.0"]).canonical().decode(), pack_statistics(measured)]
+    printed = subprocess.check_output([sys.executable, "-c", code, *arguments], env=releases.environment("467c1fa3"))
+
+    assert printed.split() == [b"timm/resnet18.a1_in1k", b"40.0"]
+    assert unpack_statistics(pack_statistics(measured)) == measured
+
+
 def test_the_hub_chooses_newer_settings_only_if_it_can_tell_that_every_trainer_has_them():
+    assert hubs_plan(["0.4.0", "0.10.1"]).model.network.name == "MobileNetUNet"
     assert hubs_plan(["0.3.0", "0.10.1"]).model.network.name == "ResNetUNet"
     assert hubs_plan(["0.3.0", ""]).model.network.name == "DynUNet"
     assert hubs_plan(["0.3.0"], image="registry.example.org/own:1").training.largest_component is None

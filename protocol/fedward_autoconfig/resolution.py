@@ -1,0 +1,102 @@
+"""What a coarser spacing costs: the Dice that the true masks keep, which a model can hardly exceed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from fedward_autoconfig.draft import Draft, show_names
+from fedward_autoconfig.pool import Pool
+from fedward_protocol.datasets.label_values import matching_labels
+from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
+from fedward_protocol.plan import Plan
+from fedward_protocol.tasks import SEGMENTATION
+
+_LEAST_CEILING = 0.9
+"""A plan warns about labels whose masks keep less."""
+
+Regions = Mapping[str, Sequence[str]]
+
+
+@dataclass(frozen=True, slots=True)
+class Grid:
+    """The grid that scans are brought onto.
+
+    Attributes:
+        spacing: as `training.spacing`.
+        size: in its place, the pixels that every picture is resized to.
+    """
+
+    spacing: Sequence[float] | None = None
+    size: Sequence[int] | None = None
+
+    def coarsening(self, site: Statistics) -> float:
+        """Return the mean factor on the spacing of a site's two finest axes."""
+        resized = [length / pixels for length, pixels in zip(site.extent, self.size or (), strict=False)]
+        steps = resized or self.spacing or site.spacing
+        if len(steps) != len(site.spacing):  # such a job is refused for its dimensions
+            return 1.0
+        finest = sorted(range(len(steps)), key=lambda axis: site.spacing[axis])[:2]
+        return sum(max(1.0, steps[axis] / site.spacing[axis]) for axis in finest) / 2
+
+
+def trained_labels(regions: Regions, site: Statistics) -> Iterator[LabelStatistics]:
+    """Yield a site's labels that belong to one of a job's regions."""
+    names = [name for labels in regions.values() for name in labels]
+    wanted = matching_labels(names, {label.name for label in site.labels})
+    return (label for label in site.labels if label.name in wanted)
+
+
+def ceilings(regions: Regions, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
+    """Return the Dice that each label keeps at the site where it keeps least, the lowest first.
+
+    Labels of which no site shares that measure are left out.
+    """
+    found: dict[str, float] = {}
+    for site in sites:
+        factor = grid.coarsening(site)
+        for label in trained_labels(regions, site):
+            if label.kept_dice is not None:
+                found[label.name] = min(found.get(label.name, 1.0), _interpolated(label.kept_dice, factor))
+    return dict(sorted(found.items(), key=lambda pair: (pair[1], pair[0])))
+
+
+def state_ceilings(draft: Draft, pool: Pool) -> None:
+    """Add each label's ceiling to the reason for the spacing or the resizing, unless nothing gets coarser."""
+    resizes = draft.get("training.resize")
+    grid = Grid(size=draft.get("training.patch")) if resizes else Grid(draft.get("training.spacing"))
+    found = ceilings(draft.get("data.regions") or {}, pool.sites.values(), grid)
+    if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
+        text = f"the true masks keep a Dice of about {', '.join(_shown(found))}"
+        draft.explain("training.resize" if resizes else "training.spacing", text)
+
+
+def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
+    """Return a warning if the plan's grid is too coarse for a label."""
+    training = plan.training
+    if plan.model.built_in_task is not SEGMENTATION:
+        return None
+    grid = Grid(size=training.patch) if training.resize else Grid(training.spacing)
+    found = ceilings(plan.data.regions or {}, sites, grid)
+    low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
+    if not low:
+        return None
+    remedy = "a larger training.patch" if training.resize else "a finer training.spacing"
+    return (
+        f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}; "
+        f"set {remedy}, or train on GPUs with the effort full"
+    )
+
+
+def _shown(found: Mapping[str, float]) -> list[str]:
+    return [f"{ceiling:.2f} for {name}" for name, ceiling in found.items()]
+
+
+def _interpolated(kept_dice: tuple[float, ...], factor: float) -> float:
+    points = [(1, 1.0), *zip(COARSENINGS, kept_dice, strict=True)]
+    for (finer, more), (coarser, less) in pairwise(points):
+        if factor <= coarser:
+            return more + (less - more) * (factor - finer) / (coarser - finer)
+    # Beyond the last measure, what remains shrinks with the area of a pixel.
+    return kept_dice[-1] * (COARSENINGS[-1] / factor) ** 2

@@ -1,0 +1,72 @@
+"""How the Dice that the masks keep chooses the spacing, and what the plan states about it."""
+
+import math
+
+import pytest
+from tests.unit.protocol.configuration.factories import job_spec, named, plan_for, site
+
+from fedward_autoconfig import configure
+from fedward_autoconfig.resolution import ceiling_warning
+from fedward_protocol.datasets.statistics import LabelStatistics
+
+
+def label(name, thickness, *kept_dice, value=1):
+    return LabelStatistics(name=name, value=value, cases=40, thickness=thickness, kept_dice=kept_dice)
+
+
+VESSEL = label("vessel", 9, 0.98, 0.92, 0.8, 0.4)
+CAPILLARY = label("vessel", 3, 0.88, 0.6, 0.2, 0)
+LUNG = label("lung", 300, 1, 1, 0.99, 0.99, value=2)
+ABDOMEN = site(
+    (512, 512, 400),
+    (0.8, 0.8, 1),
+    labels=[label("liver", 80, 1, 1, 0.99, 0.97), label("gland", 4, 0.92, 0.7, 0.2, 0, value=2)],
+)
+
+
+def quick(*sites, **given):
+    return plan_for(*sites, effort="quick", **given)
+
+
+def test_thin_structures_get_crops_at_the_scale_that_their_masks_need():
+    assert quick(site((960, 960), labels=[VESSEL])).training.spacing == pytest.approx((1.75, 1.75), rel=0.02)
+    assert quick(site((960, 960), labels=[LUNG])).training.resize
+
+
+def test_the_site_with_the_finest_labels_decides():
+    sites = site((960, 960), labels=[VESSEL], cases=90), site((580, 580), labels=[CAPILLARY], cases=10)
+    assert quick(*sites).training.spacing == (1, 1)
+
+
+def test_a_large_label_beside_a_thin_one_keeps_its_context():
+    training = quick(site((2000, 2000), labels=[VESSEL, LUNG])).training
+    assert math.prod(training.patch) * math.prod(training.spacing) / 2000**2 == pytest.approx(1 / 8, rel=0.15)
+
+
+def test_a_label_that_the_job_leaves_out_does_not_count():
+    plan = quick(site((2000, 2000), labels=[VESSEL, LUNG]), data={"regions": {"lung": ["lung"]}})
+    assert plan.training.resize
+
+
+@pytest.mark.parametrize(("thickness", "spacing"), [(10, 1.4), (20, 2)])
+def test_small_slices_are_enlarged_only_for_a_thin_label(thickness, spacing):
+    data = site((112, 112, 9), (2, 2, 10), labels=[label("wall", thickness, 0.98, 0.87, 0.37, 0.01)])
+    assert quick(data).training.spacing == (spacing, spacing, 10)
+
+
+def test_the_plan_states_each_ceiling_and_warns_only_of_low_ones():
+    made = configure(named([ABDOMEN]), job_spec([ABDOMEN]), effort="quick")
+    (choice,) = (each for each in made.choices if each.field == "training.spacing")
+    gland = 0.92 - (0.92 - 0.7) * (choice.value[0] / 0.8 - 2) / 2
+
+    assert choice.reason.endswith(f"keep a Dice of about {gland:.2f} for gland, 1.00 for liver")
+    warning = ceiling_warning(quick(ABDOMEN), [ABDOMEN])
+    assert f"{gland:.2f} for gland; set a finer training.spacing" in warning
+    assert "liver" not in warning
+    assert ceiling_warning(plan_for(ABDOMEN), [ABDOMEN]) is None
+
+
+def test_no_ceiling_is_stated_that_no_site_has_measured():
+    unmeasured = site((512, 512, 400), (0.8, 0.8, 1))
+    made = configure(named([unmeasured]), job_spec([unmeasured]), effort="quick")
+    assert not any("masks keep" in each.reason for each in made.choices)
