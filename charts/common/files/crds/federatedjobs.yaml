@@ -957,7 +957,7 @@ spec:
                         type: number
                         description: "\u03B5 of all scores of the job together"
                         minimum: 0.01
-                        maximum: 100
+                        maximum: 100.0
                       delta:
                         type: number
                         description: "Their \u03B4. Default: 1e-05"
