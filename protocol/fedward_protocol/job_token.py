@@ -124,6 +124,8 @@ class JobToken(Frozen):
     """The hospital's own filters, applied after whatever the plan asks for."""
     budget: Budget | None = None
     patient_budget: PatientBudget | None = Field(None, exclude_if=lambda value: value is None)
+    same_patients: tuple[Name, ...] = Field((), exclude_if=lambda value: not value)
+    """The other datasets whose privacy losses count towards these budgets."""
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
     """No metric, count or update from fewer cases leaves."""
     evaluation: EvaluationLimits | None = Field(None, exclude_if=lambda value: value is None)

@@ -119,6 +119,7 @@ def test_every_document_of_the_example_is_accepted_and_stored_unchanged(apply, k
         (POLICY, {"spec.datasets": POLICY["spec"]["datasets"] * 2}, "Duplicate value"),
         (POLICY, {"spec.datasets.0.volume": {}}, 'exactly one of "hostPath" and "persistentVolumeClaim"'),
         (POLICY, {"spec.privacy.requiredFilters": [{"name": "shred"}]}, "Unsupported value"),
+        (POLICY, {"spec.datasets.0.samePatientsAs": "nothing"}, "must name a dataset of this policy"),
         (POLICY, {"spec.datasets.0.format": "dicom"}, "Unsupported value"),
         (POLICY, {"spec.allowedImages": ["a b"]}, "spec.allowedImages[0]"),
         (POLICY, {"spec.gpus": {"count": 0}}, "spec.gpus.count"),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import tarfile
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -24,10 +25,10 @@ _SEND_LOG = (
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """The ε that a data set has spent: of whole updates, and of patients; None if an update had no guarantee."""
+    """The ε that a data set has spent. After an update without a guarantee, these are None and infinite."""
 
     updates: float | None
-    patients: float | None
+    patients: float
 
 
 def find_gateway(namespace: str | None) -> str | None:
@@ -53,8 +54,10 @@ def copy_log(namespace: str | None, out: Path) -> None:
         raise ClusterError(f"the audit log was not copied completely ({error}); run the command again") from error
 
 
-def spent(namespace: str | None, dataset: str, budget: Budget | None) -> Spent:
-    return Spent(**ask(namespace, "spent", dataset, *(("--delta", str(budget.delta)) if budget else ())))
+def spent(namespace: str | None, dataset: str, budget: Budget | None, same_patients: Sequence[str] = ()) -> Spent:
+    """Return what a data set has spent, together with those that share its budgets."""
+    delta = ("--delta", str(budget.delta)) if budget else ()
+    return Spent(**ask(namespace, "spent", dataset, *same_patients, *delta))
 
 
 def cohort_key(namespace: str | None) -> bytes:

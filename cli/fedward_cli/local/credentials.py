@@ -62,6 +62,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
             required_filters=policy.privacy.required_filters,
             budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
             patient_budget=policy.privacy.patient_budget,
+            same_patients=policy.same_patients(plan.data.dataset),
             min_cases=policy.privacy.min_cases,
             evaluation=policy.privacy.evaluation,
             exports=policy.export.metrics,

@@ -52,11 +52,6 @@ class Account:
         return self.sends_updates and (self.is_foreign or self.training is None)
 
     @property
-    def has_exact_vote(self) -> bool:
-        """Whether the updates contain a vote of the validation patients, to which no trainer adds noise."""
-        return self.sends_updates and bool(self.plan.training.largest_component)
-
-    @property
     def protects_site(self) -> bool:
         return self.whole_site is not None and self.whole_site.is_meaningful
 

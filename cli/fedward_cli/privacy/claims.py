@@ -46,8 +46,6 @@ def _are_alike(one: Loss, other: Loss | None) -> bool:
 def _unbounded(account: Account) -> Iterator[str]:
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield "its updates"
-    elif account.has_exact_vote and not account.protects_site:
-        yield "its vote on post-processing"
     if account.sends_scores and not account.protects_held_out:
         yield "its scores"
     if account.sends_training_error:
@@ -117,8 +115,6 @@ def risks(account: Account) -> Iterator[str]:
     yield from _flaws(account)
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield from _risks_of_updates(account)
-    elif account.has_exact_vote and not account.protects_site:
-        yield "The updates contain a vote of validation patients without noise (training.largestComponent)."
     if plan.model.initial:
         yield "The job starts from supplied weights. Fedward cannot check them, and no ε covers what they have learnt."
     if account.sends_updates:

@@ -70,8 +70,8 @@ class Protection:
             yield "First weights", f"supplied ({initial[:12]}); no ε covers what they had learnt"
 
     def _updates(self) -> Iterator[str]:
-        allowed = f" of at most {self.terms['most_updates']}" if self.terms else ""
-        yield f"{len(self.filtered)}{allowed} left"
+        allowed = f", of at most {self.terms['most_updates']}" if self.terms else ""
+        yield f"{len(self.filtered)} sent{allowed}"
         if self.unmasked:
             yield "the hub could read them"
         elif self.terms:

@@ -89,7 +89,7 @@ class Summary:
         self._updates: set[tuple[str, int, str]] = set()
         self._unbounded: set[str] = set()
         self._deltas: dict[str, dict[str, float]] = {}
-        """The δ that trainers reported, by data set and job."""
+        """A patient's δ, by data set and job."""
         for record in records:
             self._add(record["time"][:16].replace("T", " "), record["event"], record["facts"])
 
@@ -125,6 +125,9 @@ class Summary:
 
     def _count(self, time: str, event: str, facts: Facts, protection: Protection) -> None:
         period = self._period(time, facts)
+        deltas = self._deltas.setdefault(period.dataset, {})
+        known = (deltas.get(period.job_uid), facts.get("reported_delta"), facts.get("scores_delta"))
+        deltas[period.job_uid] = max(each or 0 for each in known)
         if event == "update":
             update = (_uid(facts), facts["round"], facts["digest"])
             if update in self._updates:
@@ -137,7 +140,6 @@ class Summary:
             protection.add_update(facts)
             if not facts.get("reported_epsilon"):
                 self._unbounded.add(period.dataset)
-            self._deltas.setdefault(period.dataset, {})[period.job_uid] = facts.get("reported_delta") or 0
             datasets = {period.dataset, *protection.terms.get("same_patients", ())}
             period.has_unbounded_updates = bool(datasets & self._unbounded)
             period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None

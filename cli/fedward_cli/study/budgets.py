@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 
 from fedward_cli.privacy.account import Account
@@ -19,6 +20,9 @@ def remaining(subject: Subject) -> Iterator[str]:
     if privacy.patient_budget:
         total = privacy.patient_budget.epsilon
         yield _left("your patients' budget", total, spent.patients if spent else 0, is_known=spent is not None)
+    others = subject.policy.same_patients(subject.plan.data.dataset)
+    if others and (privacy.budget or privacy.patient_budget):
+        yield f"jobs on {', '.join(others)} spend the same budget"
 
 
 def _left(name: str, total: float, spent: float | None, *, is_known: bool) -> str:
@@ -44,9 +48,9 @@ def problems(subject: Subject, account: Account) -> Iterator[str]:
     if privacy.patient_budget and losses:
         earlier = spent.patients if spent else 0
         limit = privacy.patient_budget
-        if earlier is None:
+        if math.isinf(earlier):
             yield "Your budget for patients lets nothing leave, because an earlier job had no guarantee."
         elif any((each.epsilon or 0) + earlier > limit.epsilon or each.delta > limit.delta for each in losses):
-            yield "Your budget for patients will be spent before the last round; your site then stops."
+            yield "Your budget for patients will be spent before the end; your site then stops, or sends no scores."
         elif any(each.epsilon is None for each in losses):
             yield "Your budget for patients may be spent before the last round; your site then stops."

@@ -43,7 +43,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     if account.sends_updates:
         rounds = plan.rounds.count
         how_often = _up_to(rounds, most_updates(plan))
-        vote = ", with a vote on post-processing" if account.has_exact_vote else ""
+        vote = ", with a vote on post-processing" if plan.training.largest_component else ""
         what = f"What the model has learnt here (the update){vote}"
         yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
         error = ", mean training error" if account.sends_training_error else ""

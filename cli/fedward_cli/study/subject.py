@@ -177,7 +177,7 @@ def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> 
     if policy is None or not (policy.privacy.budget or policy.privacy.patient_budget):
         return None
     try:
-        return gateway.spent(namespace, dataset, policy.privacy.budget)
+        return gateway.spent(namespace, dataset, policy.privacy.budget, policy.same_patients(dataset))
     except ClusterError:
         return None
 

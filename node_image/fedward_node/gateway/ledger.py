@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA, Cost
 from fedward_node.gateway.migration import copy_ledger
@@ -60,6 +61,18 @@ CREATE TABLE IF NOT EXISTS scores (
 _LOCK_TIMEOUT_S = 30.0
 
 
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """A data set, and those with the same patients. A release is recorded for its own, and counts for them all."""
+
+    dataset: str
+    others: Sequence[str] = ()
+
+    @classmethod
+    def of(cls, token: JobToken) -> _Group:
+        return cls(token.dataset, token.same_patients)
+
+
 class Ledger:
     """The privacy loss of each data set over all jobs, in an SQLite file that threads and processes may share."""
 
@@ -103,7 +116,7 @@ class Ledger:
             RefusedError: BUDGET_SPENT, and nothing is written; FILTER_FAILED or STORAGE_FULL.
         """
         with self._transaction() as connection:
-            return _charge(connection, dataset, release, cost, budget)
+            return _charge(connection, _Group(dataset), release, cost, budget)
 
     def charge_reported(
         self, dataset: str, update: tuple[str, int, str], epsilon: float, delta: float, budget: PatientBudget | None
@@ -126,7 +139,7 @@ class Ledger:
             RefusedError: as for `charge`.
         """
         with self._transaction() as connection:
-            return _charge_reported(connection, dataset, update, epsilon, delta, budget)
+            return _charge_reported(connection, _Group(dataset), update, epsilon, delta, budget)
 
     def charge_update(
         self,
@@ -153,8 +166,8 @@ class Ledger:
         update = (token.job.uid, round_number, digest)
         release = f"{token.job.uid}/{token.attempt}/{round_number}/{digest}/{released}"
         with self._transaction() as connection:
-            reported = _charge_reported(connection, token.dataset, update, *loss, token.patient_budget)
-            return _charge(connection, token.dataset, release, cost, token.budget), reported
+            reported = _charge_reported(connection, _Group.of(token), update, *loss, token.patient_budget)
+            return _charge(connection, _Group.of(token), release, cost, token.budget), reported
 
     def charge_scores(
         self, token: JobToken, noise: NoisyScores, model: str, drawn: bytes, *, is_test: bool
@@ -181,18 +194,23 @@ class Ledger:
                 return recorded.get(model)
             row = (token.dataset, token.job.uid, token.plan_digest, is_test, model, noise.epsilon, noise.delta, drawn)
             connection.execute("INSERT INTO scores VALUES (?, ?, ?, ?, ?, ?, ?, ?)", row)
-            _check_patient_budget(connection, token.dataset, token.patient_budget)
+            _check_patient_budget(connection, _Group.of(token), token.patient_budget)
             return drawn
 
-    def spent(self, dataset: str, delta: float = DEFAULT_DELTA) -> float | None:
+    def spent(self, dataset: str, delta: float = DEFAULT_DELTA, same_patients: Sequence[str] = ()) -> float | None:
         """Return the ε of all the data set's releases together; None if one of them had no guarantee."""
         with self._transaction() as connection:
-            return _spent(connection, dataset, delta)
+            return _spent(connection, _Group(dataset, same_patients), delta)
 
-    def reported(self, dataset: str) -> float:
+    def reported(self, dataset: str, same_patients: Sequence[str] = ()) -> float:
         """Return the ε of a patient in all jobs, of noisy scores and as trainers reported it; 0 without either."""
         with self._transaction() as connection:
-            return _reported(connection, dataset)[0]
+            return _reported(connection, _Group(dataset, same_patients))[0]
+
+    def has_unbounded_updates(self, dataset: str, same_patients: Sequence[str] = ()) -> bool:
+        """Return whether an update left without a patient's ε, so that `reported` is no bound."""
+        with self._transaction() as connection:
+            return _has_unbounded_updates(connection, _Group(dataset, same_patients))
 
     def datasets(self) -> list[str]:
         """Return the data sets of which something was released."""
@@ -241,13 +259,19 @@ class Ledger:
             raise RefusedError(reason, f"privacy ledger {self._path}: {error}") from error
 
 
+def _select(connection: sqlite3.Connection, query: str, group: _Group) -> Iterator[Any]:
+    """Yield the rows of a query for one data set after the other."""
+    for dataset in sorted({group.dataset, *group.others}):
+        yield from connection.execute(query, (dataset,))
+
+
 def _charge(
-    connection: sqlite3.Connection, dataset: str, release: str, cost: Cost | None, budget: Budget | None
+    connection: sqlite3.Connection, group: _Group, release: str, cost: Cost | None, budget: Budget | None
 ) -> float | None:
     parts = cost or Cost()
-    row = (dataset, release, cost is not None, parts.pure, parts.gaussian)
+    row = (group.dataset, release, cost is not None, parts.pure, parts.gaussian)
     is_new = connection.execute("INSERT OR IGNORE INTO release VALUES (?, ?, ?, ?, ?)", row).rowcount == 1
-    spent = _spent(connection, dataset, budget.delta if budget else DEFAULT_DELTA)
+    spent = _spent(connection, group, budget.delta if budget else DEFAULT_DELTA)
     if is_new and budget is not None and budget.epsilon is not None:
         if cost is None:
             detail = "the dataset has a budget, and no filter of this job gives a guarantee"
@@ -263,7 +287,7 @@ def _charge(
 
 def _charge_reported(
     connection: sqlite3.Connection,
-    dataset: str,
+    group: _Group,
     update: tuple[str, int, str],
     epsilon: float,
     delta: float,
@@ -273,48 +297,52 @@ def _charge_reported(
     insertion = connection.execute(
         "INSERT OR IGNORE INTO reported SELECT ?1, ?2, ?3, ?4, count(*) AS version, ?5, ?6 FROM reported "
         "WHERE (dataset, job, round) = (?1, ?2, ?3)",
-        (dataset, *update, epsilon, delta),
+        (group.dataset, *update, epsilon, delta),
     )
     if insertion.rowcount:
-        _check_patient_budget(connection, dataset, budget)
-    return _reported(connection, dataset)[0]
+        _check_patient_budget(connection, group, budget)
+    return _reported(connection, group)[0]
 
 
-def _check_patient_budget(connection: sqlite3.Connection, dataset: str, budget: PatientBudget | None) -> None:
+def _check_patient_budget(connection: sqlite3.Connection, group: _Group, budget: PatientBudget | None) -> None:
     if budget is None:
         return
-    query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
-    if connection.execute(query, (dataset,)).fetchone()[0]:
+    if _has_unbounded_updates(connection, group):
         detail = "the dataset has a patientBudget, and the trainer of this or an earlier job reports no ε"
         raise RefusedError(Reason.BUDGET_SPENT, detail)
-    spent, spent_delta = _reported(connection, dataset)
+    spent, spent_delta = _reported(connection, group)
     if spent > budget.epsilon or spent_delta > budget.delta:
         detail = f"patients' ε would be {spent:.4g} and δ {spent_delta:.4g}, "
         detail += f"the budget is {budget.epsilon:.4g} and {budget.delta:.4g}"
         raise RefusedError(Reason.BUDGET_SPENT, detail)
 
 
-def _spent(connection: sqlite3.Connection, dataset: str, delta: float) -> float | None:
+def _has_unbounded_updates(connection: sqlite3.Connection, group: _Group) -> bool:
+    query = "SELECT count(*) FROM reported WHERE dataset = ? AND epsilon = 0"
+    return any(count for (count,) in _select(connection, query, group))
+
+
+def _spent(connection: sqlite3.Connection, group: _Group, delta: float) -> float | None:
     query = "SELECT guaranteed, pure, gaussian FROM release WHERE dataset = ?"
     total = Cost()
-    for guaranteed, pure, gaussian in connection.execute(query, (dataset,)):
+    for guaranteed, pure, gaussian in _select(connection, query, group):
         if not guaranteed:
             return None
         total += Cost(pure, gaussian)
-    migrated = connection.execute("SELECT total, squares FROM answers WHERE dataset = ?", (dataset,)).fetchone()
-    if migrated is None or delta == 0:
+    migrated = list(_select(connection, "SELECT total, squares FROM answers WHERE dataset = ?", group))
+    if not migrated or delta == 0:
         return total.epsilon(delta)
     # Version 1 also bounded these by zero-concentrated DP. Without that bound, migrating would spend budget.
-    answers, squares = migrated
+    answers, squares = map(math.fsum, zip(*migrated, strict=True))
     rho = (squares + total.gaussian) / 2
     concentrated: float = total.pure - answers + rho + 2 * math.sqrt(-rho * math.log(delta))
     return min(total.epsilon(delta), concentrated)
 
 
-def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, float]:
+def _reported(connection: sqlite3.Connection, group: _Group) -> tuple[float, float]:
     query = "SELECT job, version, epsilon, delta FROM reported WHERE dataset = ? AND epsilon > 0 ORDER BY round"
     jobs: dict[tuple[str, int], list[_Series]] = {}
-    for job, version, epsilon, delta in connection.execute(query, (dataset,)):
+    for job, version, epsilon, delta in _select(connection, query, group):
         series = jobs.setdefault((job, version), [])
         if not series or series[-1].is_restarted_by(epsilon):
             series.append(_Series(first=epsilon))
@@ -324,7 +352,7 @@ def _reported(connection: sqlite3.Connection, dataset: str) -> tuple[float, floa
         trained[job] += [(each.epsilon, each.delta) for each in series]
     scored: defaultdict[str, list[tuple[float, float]]] = defaultdict(list)
     query = "SELECT DISTINCT job, plan, epsilon, delta FROM scores WHERE dataset = ?"
-    for job, _, epsilon, delta in connection.execute(query, (dataset,)):
+    for job, _, epsilon, delta in _select(connection, query, group):
         scored[job].append((epsilon, delta))
     # In one job a patient trains or is held out, and may have the other part in the next job.
     losses = []

@@ -146,8 +146,8 @@ class NoisyReleases:
             summary = noisy_summary(cases, plan, noise.deviation(is_test=is_test), random, is_test=is_test)
             drawn = Summaries(noisy=summary).message().SerializeToString()
             stored = self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
-            dataset = token.dataset
-            self._metrics.show_spent(dataset, self._ledger.spent(dataset), self._ledger.reported(dataset))
+            spent = self._ledger.spent(token.dataset, same_patients=token.same_patients)
+            self._metrics.show_spent(token.dataset, spent, self._ledger.reported(token.dataset, token.same_patients))
             return stored
 
         try:

@@ -24,5 +24,6 @@ def terms_of(token: JobToken, plan: Plan) -> dict[str, JsonValue]:
         "initial": plan.model.initial,
         "min_cases": token.min_cases,
         "epsilon_of_change": loss.of_change if loss else None,
+        "same_patients": list(token.same_patients),
         "spent_delta": token.budget.delta if token.budget else DEFAULT_DELTA,
     }

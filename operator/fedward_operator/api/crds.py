@@ -35,6 +35,7 @@ from fedward_operator.api.policy import (
     MIG_RESOURCES,
     MOST_WITH_STATISTICS,
     TOO_MANY_STATISTICS,
+    UNKNOWN_SAME_PATIENTS,
     SitePolicySpec,
     SitePolicyStatus,
 )
@@ -278,7 +279,10 @@ KINDS = (
         status=SitePolicyStatus,
         rules={
             "spec.datasets": {
-                TOO_MANY_STATISTICS: f"size(self.filter(each, each.share == 'statistics')) <= {MOST_WITH_STATISTICS}"
+                TOO_MANY_STATISTICS: f"size(self.filter(each, each.share == 'statistics')) <= {MOST_WITH_STATISTICS}",
+                UNKNOWN_SAME_PATIENTS: (
+                    "self.all(each, !has(each.samePatientsAs) || self.exists(other, other.name == each.samePatientsAs))"
+                ),
             },
             "spec.datasets[].volume": _one_of("hostPath", "persistentVolumeClaim"),
             "spec.gpus": {

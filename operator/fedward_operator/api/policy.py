@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from typing import Annotated, Any, Literal
 from zoneinfo import available_timezones
@@ -40,6 +41,7 @@ MIG_RESOURCES = ("nvidia.com/gpu", "nvidia.com/gpu.shared")
 MOST_WITH_STATISTICS = 16
 """With 512 labels each, more would fit neither the policy's status nor the heartbeat."""
 TOO_MANY_STATISTICS = f"at most {MOST_WITH_STATISTICS} datasets can have share: statistics"
+UNKNOWN_SAME_PATIENTS = "samePatientsAs must name a dataset of this policy"
 
 
 class HostPath(Resource):
@@ -154,6 +156,12 @@ class Dataset(Resource):
     until: LastDay | None = Field(None, description="Last day (UTC) on which jobs may use it, such as 2027-12-31")
     approval: Literal["automatic", "manual"] | None = Field(None, description="Replaces the policy's approval")
     privacy: DatasetPrivacy | None = Field(None, description="Each field that is set replaces the policy's")
+    same_patients_as: Name | None = Field(
+        None,
+        max_length=63,  # the API server bounds the cost of its rule by this
+        description="Another dataset with some of the same patients. Their privacy losses, also earlier ones, add up, "
+        "and the smallest of their budgets applies to each",
+    )
 
     @property
     def ends(self) -> datetime | None:
@@ -253,6 +261,14 @@ class StateVolume(Resource):
     storage_class_name: ConfigMapName | None = Field(None, description="StorageClass")
 
 
+def _smallest(budgets: Sequence[Budget | PatientBudget]) -> Budget | PatientBudget | None:
+    """Return a budget that keeps within each of these, which are of one kind."""
+    if not budgets:
+        return None
+    epsilon, delta = min(each.epsilon for each in budgets), min(each.delta for each in budgets)
+    return budgets[0].model_copy(update={"epsilon": epsilon, "delta": delta})
+
+
 class SitePolicySpec(Resource):
     """Rules for jobs. `site/admission.py` has the code that applies each."""
 
@@ -323,14 +339,32 @@ class SitePolicySpec(Resource):
     def dataset(self, name: str) -> Dataset | None:
         return next((each for each in self.datasets if each.name == name), None)
 
+    def same_patients(self, name: str) -> tuple[str, ...]:
+        """Return the other datasets that share a dataset's budgets, also through a third one."""
+        links = [{each.name, each.same_patients_as} for each in self.datasets if each.same_patients_as]
+        group = {name}
+        while added := {each for link in links if link & group for each in link} - group:
+            group |= added
+        return tuple(sorted(group - {name}))
+
     def for_dataset(self, name: str) -> SitePolicySpec:
         """Return the policy for jobs on one dataset, whose own approval and privacy replace the general ones."""
         dataset = self.dataset(name)
         if dataset is None:
             return self
+        privacy = self._privacy_of(dataset)
+        if others := self.same_patients(name):
+            group = [privacy, *(self._privacy_of(each) for each in self.datasets if each.name in others)]
+            budgets = {
+                "budget": _smallest([each.budget for each in group if each.budget]),
+                "patient_budget": _smallest([each.patient_budget for each in group if each.patient_budget]),
+            }
+            privacy = privacy.model_copy(update=budgets)
+        return self.model_copy(update={"approval": dataset.approval or self.approval, "privacy": privacy})
+
+    def _privacy_of(self, dataset: Dataset) -> Privacy:
         own = {field: value for field, value in dataset.privacy or () if value is not None}
-        terms = {"approval": dataset.approval or self.approval, "privacy": self.privacy.model_copy(update=own)}
-        return self.model_copy(update=terms)
+        return self.privacy.model_copy(update=own)
 
     @model_validator(mode="before")
     @classmethod
@@ -349,6 +383,9 @@ class SitePolicySpec(Resource):
         for name in names:
             if names.count(name) > 1:
                 raise ValueError(f'has two datasets called "{name}"')
+        for dataset in self.datasets:
+            if dataset.same_patients_as not in (None, *names):
+                raise ValueError(f'{UNKNOWN_SAME_PATIENTS}, and there is no "{dataset.same_patients_as}"')
         return self
 
 

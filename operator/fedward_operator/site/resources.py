@@ -96,6 +96,8 @@ def basis_of(job: SiteJobSpec, policy: SitePolicySpec, admitted: Admitted) -> st
         content.append({"keepModels": policy.keep_models})
     if policy.bandwidth is not None:
         content.append(policy.bandwidth)
+    if others := policy.same_patients(job.dataset):
+        content.append({"samePatients": others})
     if policy.keep_case_scores:
         content.append("keepCaseScores")
     if policy.queue or policy.trainer_labels or policy.trainer_annotations:
@@ -142,6 +144,7 @@ def token_secret(
         required_filters=policy.privacy.required_filters,
         budget=Budget(epsilon=budget.epsilon, delta=budget.delta) if budget else None,
         patient_budget=policy.privacy.patient_budget,
+        same_patients=policy.same_patients(job.dataset),
         min_cases=policy.privacy.min_cases,
         evaluation=policy.privacy.evaluation,
         exports=policy.export.metrics,

@@ -1,5 +1,6 @@
 """Review, plan, model card and audit export give one account of what protects patients, and promise no more."""
 
+import math
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -117,14 +118,9 @@ def test_shared_statistics_are_listed_as_unprotected(share):
     assert is_listed == ("statistics" in found.guarantee.split("nothing limits")[1]) == (share == "statistics")
 
 
-def test_a_vote_without_noise_is_outside_the_guarantee():
-    plan = changed(segmentation({"targetEpsilon": 1}), training={"largestComponent": ["wt"]})
-    assert "nothing limits what its vote" in review(subject(plan)).guarantee
-
-
 def test_a_budget_that_updates_without_a_guarantee_have_spent_has_nothing_left():
     rules = policy(privacy={"patientBudget": {"epsilon": 8, "delta": 0.5}})
-    found = review(subject(head({"targetEpsilon": 1}), rules, spent=Spent(updates=None, patients=None)))
+    found = review(subject(head({"targetEpsilon": 1}), rules, spent=Spent(updates=None, patients=math.inf)))
     assert loss_of(found).endswith("0 of your patients' budget of 8 is left")
     assert any("budget allows δ = 0.5" in each for each in found.warnings)
 
@@ -249,5 +245,12 @@ def test_an_export_rates_epsilon_like_the_review(tmp_path, command, earlier, del
         log.append("update", JOB | update | private)
     command("audit", "export", "--from", tmp_path / "log", "--out", tmp_path / "out")
     page = (tmp_path / "out/summary.html").read_text()
-    expected = (total, of_job, "1 of at most 90", "as few as 3 of the 5", "scores left without noise", "supplied (aaa")
+    expected = (
+        total,
+        of_job,
+        "1 sent, of at most 90",
+        "as few as 3 of the 5",
+        "scores left without noise",
+        "supplied (aaa",
+    )
     assert [each for each in expected if each not in page] == []

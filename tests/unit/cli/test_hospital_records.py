@@ -6,7 +6,7 @@ import sys
 from datetime import UTC, datetime
 
 import pytest
-from tests.unit.operator.site.conftest import plan_for, policy, resource, site_job
+from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, resource, site_job
 
 from fedward_node.gateway.accounting import Cost
 from fedward_node.gateway.audit import AuditLog
@@ -57,6 +57,20 @@ def test_a_review_has_the_hospitals_patients_and_its_remaining_budget(pod, comma
     shown = " ".join(command("review", "brain", "-n", "fedward").out.split())
     assert "118 usable cases of 96 patients" in shown
     assert "5 of your budget of 8 is left" in shown
+
+
+def test_a_review_counts_what_a_dataset_of_the_same_patients_has_spent(pod, command):
+    job = site_job(plan_for(model=Model(script=Script(files={"train.py": "raise SystemExit"}))))
+    answer(pod, "sitejobs.fedward.io", resource("brain-0123abcd", job))
+    datasets = [{"name": "all", "volume": VOLUME}, {"name": "brats", "volume": VOLUME, "samePatientsAs": "all"}]
+    budgets = {"budget": {"epsilon": 8}, "patientBudget": {"epsilon": 4}}
+    answer(pod, "sitepolicies.fedward.io", resource("north", policy(datasets=datasets, privacy=budgets)))
+    ledger = Ledger(pod / "state/ledger.db")
+    ledger.charge("brats", "earlier", Cost(pure=3.0), None)
+    ledger.charge("all", "other", Cost(pure=4.0), None)
+    ledger.charge_reported("all", ("other", 1, "a"), 0, 0, None)
+    shown = " ".join(command("review", "brain", "-n", "fedward").out.split())
+    assert "1 of your budget of 8 is left; 0 of your patients' budget of 4 is left; jobs on all spend" in shown
 
 
 def test_a_name_that_two_groups_use_needs_its_namespace(pod, command):

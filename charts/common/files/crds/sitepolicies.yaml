@@ -342,9 +342,17 @@ spec:
                                 \ this \u03B5"
                               minimum: 0
                               exclusiveMinimum: true
+                    samePatientsAs:
+                      type: string
+                      description: Another dataset with some of the same patients. Their privacy losses, also earlier ones,
+                        add up, and the smallest of their budgets applies to each
+                      pattern: ^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$
+                      maxLength: 63
                 x-kubernetes-validations:
                 - rule: size(self.filter(each, each.share == 'statistics')) <= 16
                   message: 'at most 16 datasets can have share: statistics'
+                - rule: self.all(each, !has(each.samePatientsAs) || self.exists(other, other.name == each.samePatientsAs))
+                  message: samePatientsAs must name a dataset of this policy
               approval:
                 type: string
                 description: Whether a person has to approve each job (fedward approve)

@@ -10,6 +10,7 @@ import numpy as np
 import pytest
 from tests.unit.node.factories import submit_until_it_fails
 
+from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.job_token import Budget, PatientBudget
 from fedward_protocol.plan import Evaluation, GaussianNoise, NormClip
 from fedward_protocol.reasons import Reason, describe
@@ -196,6 +197,17 @@ async def test_an_update_that_one_budget_refuses_is_not_charged_to_the_other(con
     private = changed(update.header, epsilon=1.5, delta=1e-5)
     reply = await connected_site.submit(update, private, patient_budget=PatientBudget(epsilon=2.0))
     assert reply.WhichOneof("body") == "receipt"
+
+
+@pytest.mark.parametrize(("same_patients", "is_refused"), [((), False), (("all",), True)])
+async def test_a_second_dataset_of_the_same_patients_has_no_fresh_budget(
+    connected_site, make_update, same_patients, is_refused
+):
+    Ledger(connected_site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    private = changed((update := make_update()).header, epsilon=1.5, delta=1e-5)
+    terms = {"patient_budget": PatientBudget(epsilon=2.0), "same_patients": same_patients}
+    reply = await connected_site.submit(update, private, **terms)
+    assert (reply.refusal.reason == Reason.BUDGET_SPENT) == is_refused
 
 
 async def test_a_plan_can_allow_more_metrics(site, make_update):

@@ -58,6 +58,25 @@ def test_a_token_has_the_datasets_privacy_and_ends_with_its_last_day():
     assert base64.b64decode(files["cohort-key"]) == b"k" * 32
 
 
+def test_datasets_with_the_same_patients_have_one_budget():
+    datasets = [
+        {"name": "all", "privacy": {"patientBudget": {"epsilon": 4, "delta": 1e-4}}},
+        {"name": "young", "samePatientsAs": "all", "privacy": {"patientBudget": {"epsilon": 8, "delta": 1e-5}}},
+        {"name": "brats", "samePatientsAs": "young"},
+        {"name": "other"},
+    ]
+    rules = policy(datasets=[each | {"volume": VOLUME} for each in datasets])
+    key, job = Ed25519PrivateKey.generate(), view_site_job(resource("brain", site_job()))
+    files = resources.token_secret(job, site_job(), rules.for_dataset("brats"), "", key, SETTINGS, NOW)["data"]
+    token = job_token.verify(base64.b64decode(files["job-token"]), key.public_key(), NOW, "north")
+    assert token.same_patients == ("all", "young")
+    assert token.patient_budget == job_token.PatientBudget(epsilon=4, delta=1e-5)
+    assert admit(site_job(), rules, "image", None, NOW).reason == "DifferentialPrivacyRequired"
+    assert (rules.same_patients("other"), rules.for_dataset("other").privacy.patient_budget) == ((), None)
+    with pytest.raises(ValueError, match='there is no "al"'):
+        offering(samePatientsAs="al")
+
+
 def test_counts_follow_the_datasets_own_terms():
     rules = offering(share="counts", privacy={"minCases": 10}, until="2026-03-04")
     nine, ten = (InspectedDataset(name="brats", basis="0" * 32, cases=cases) for cases in (9, 10))
