@@ -8,7 +8,7 @@ from typing import Any
 
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
-from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.channels import channel_name, is_ct
 from fedward_protocol.datasets.statistics import ChannelStatistics, Statistics
 from fedward_protocol.plan import Normalization
 
@@ -24,7 +24,11 @@ def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
     """Return whether a site's scans can be read as these channels."""
     own = [channel_name(each.name) for each in site.channels]
     wanted = [channel_name(name) for name in modalities]
-    return set(wanted) <= set(own) or (own in PICTURES and wanted in PICTURES)
+    # The statistics of colour pictures do not show what their site calls them as grey.
+    is_grey_of_colour = own == RGB and len(wanted) == 1 and not is_ct(wanted[0])
+    is_colour_of_grey = wanted == RGB and len(own) == 1 and site.is_in_pixels
+    is_other_kind = (own in PICTURES and wanted in PICTURES) or is_grey_of_colour or is_colour_of_grey
+    return set(wanted) <= set(own) or is_other_kind
 
 
 def are_shared(modalities: Sequence[str], sites: Iterable[Statistics]) -> bool:
@@ -36,7 +40,12 @@ def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
     """Choose `data.modalities`, and return them in one spelling."""
     found = _channels_by_site(pool)
     declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
-    modalities = draft.choose("data.modalities", declared, "the channels of the sites' data sets")
+    reason = "the channels of the sites' data sets"
+    others = [site for name, site in pool.sites.items() if list(found[name]) != RGB]
+    grey = [name for name in declared if name not in RGB]
+    if len(grey) == 1 and len(others) < len(found) and all(has_channels(site, RGB) for site in others):
+        declared, reason = grey, "grey pictures; colour would only show the site"
+    modalities = draft.choose("data.modalities", declared, reason)
     wanted = [channel_name(name) for name in modalities]
     if len(set(wanted)) < len(wanted):
         raise ConfigurationError("data.modalities names the same channel twice; remove one")

@@ -20,7 +20,7 @@ PatientPattern = Annotated[
 ]
 Targets = Annotated[
     list[str] | None,
-    typer.Option("--target", metavar="COLUMN", help="Read classes from this column of labels.csv. Can be repeated."),
+    typer.Option("--target", metavar="COLUMN", help="Read classes from this column of the table. Can be repeated."),
 ]
 Threads = Annotated[int, typer.Option(min=1, max=64, help="Number of cases in memory at a time.")]
 

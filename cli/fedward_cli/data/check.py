@@ -11,12 +11,12 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.columns import ColumnMissingError
 from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import Survey, survey
-from fedward_protocol.datasets.classes import Wanted
-from fedward_protocol.datasets.comparison import Difference, compare_sites, listed
+from fedward_imaging.survey.brightness import compare_patterns
+from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -66,11 +66,13 @@ def check_folders(
         except RefusedError as refused:
             message, _, advice = explain(refused).partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"
-            if isinstance(refused, ColumnMissingError):
-                message += f", only {listed(refused.columns, 20)}"
             surveys[folder] = Survey(Inspection(), None, [], [Notice(refused.reason, 0, message, remedy, ())])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
-    return Report(data, surveys, compare_sites(statistics, list(targets or ())), targets or {})
+    # A column that lists findings has become a target for each.
+    names = {class_name(target.name): target.name for each in statistics.values() for target in each.targets}
+    differences = compare_sites(statistics, list(names.values()) if targets else [])
+    differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
+    return Report(data, surveys, differences, targets or {})
 
 
 def _document(folder: Path, found: Survey) -> dict[str, Any]:

@@ -6,12 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedward_imaging.datasets import columns
 from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.classified import find_classified
-from fedward_imaging.datasets.label_table import TABLE, read_label_table
+from fedward_imaging.datasets.label_table import TABLE
 from fedward_imaging.datasets.patients import with_common_patients
-from fedward_imaging.datasets.tables import Table
 from fedward_imaging.survey.classes import class_notices, count_classes
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import compare_classes
@@ -20,18 +18,9 @@ from fedward_protocol.spreadsheets import copied_csv
 
 @dataclass(frozen=True, slots=True)
 class Classes:
-    """A source as it is read for classification, even if it is split with its masks.
-
-    Attributes:
-        table: None if folders give the classes.
-    """
+    """A source as it is read for classification, even if it is split with its masks."""
 
     folder: Folder
-    table: Table | None
-
-    @classmethod
-    def of(cls, folder: Folder) -> Classes:
-        return cls(folder, read_label_table(folder.table, folder.targets) if folder.table else None)
 
     def add_to(self, cases: Sequence[Case]) -> list[Case]:
         """Give cases with masks their classes and rows, and join those that the table gives one patient."""
@@ -39,19 +28,25 @@ class Classes:
         classified = []
         for case in cases:
             own = by_images.get(case.image_files, case)
-            classified.append(replace(case, classes=own.classes, lines=own.lines))
+            classified.append(replace(case, classes=own.classes, lines=own.lines, table=own.table))
         return with_common_patients(classified, self.folder.cases)
 
     def write_table(self, cases: Sequence[Case], target: Path, *, with_split: bool) -> None:
-        """Write the rows of these cases, if they have any."""
-        lines = {line for case in cases for line in case.lines}
-        if self.table is None or not lines:
+        """Write the rows of these cases, if they have any. Several tables become one, with the columns of the first."""
+        lines = {(case.table, line) for case in cases for line in case.lines}
+        if not self.folder.table or not lines:
             return
-        dropped = [] if with_split else columns.columns_with(self.table, columns.SPLIT)
-        rows = [self.table.header, *(row for row in self.table.rows if row.line in lines)]
-        cells = ([cell for index, cell in enumerate(row.cells) if index not in dropped] for row in rows)
+        first = self.folder.tables[0]
+        dropped = () if with_split else self.folder.columns.get("split", ())
+        kept = [index for index, name in enumerate(first.columns) if name not in dropped]
+        rows = [[first.columns[index] for index in kept]]
+        for table in self.folder.tables:
+            positions = {class_name(name): index for index, name in enumerate(table.columns)}
+            order = kept if table is first else [positions.get(class_name(name)) for name in rows[0]]
+            own = (row for row in table.rows if (table.path, row.line) in lines)
+            rows += [["" if index is None else row.cells[index] for index in order] for row in own]
         target.mkdir(parents=True, exist_ok=True)
-        (target / TABLE).write_bytes(copied_csv(cells).encode())
+        (target / TABLE).write_bytes(copied_csv(rows).encode())
 
     def are_read_back(self, cases: Sequence[Case], target: Path) -> bool:
         """Return whether a written part has the classes of its cases.

@@ -78,9 +78,12 @@ def _table(labels: Path | None, targets: Sequence[str], out: Path | None) -> Hos
         raise InputError(f"--labels {labels}: there is no such file")
     if out is not None and labels.resolve().is_relative_to(out.resolve()):
         raise InputError(f"--labels {labels}: has identifiers, and trainers can read all of {out}; move it elsewhere")
-    if labels.suffix.lower() in (".xlsx", ".xls", ".ods"):
+    if labels.suffix.lower() in (".xls", ".ods"):
         raise InputError(f"--labels {labels}: a spreadsheet's own format is not read; save the sheet as CSV")
-    return read_hospital_table(labels, list(wanted_targets(targets)))
+    wanted = wanted_targets(targets)
+    if any(wanted.values()):
+        raise InputError("--target: an import takes every class, so give only the column")
+    return read_hospital_table(labels, list(wanted))
 
 
 def _sources(origin: Origin, state: Path, report: Report, progress: Progress) -> Iterable[Source]:

@@ -19,11 +19,20 @@ def no_progress(_title: str, _total: int) -> None:
     """Show nothing."""
 
 
-def wanted_targets(names: Sequence[str]) -> Wanted:
-    """Return the targets of `--target`, each with whatever classes a data set has."""
-    if not all(map(str.strip, names)):
+def wanted_targets(options: Sequence[str]) -> Wanted:
+    """Return the targets of `--target`. One without classes has those that a data set has."""
+    if not all(map(str.strip, options)):
         raise InputError("--target needs the name of a column of labels.csv, such as diagnosis")
-    return dict.fromkeys({class_name(name): name.strip() for name in names}.values(), ())
+    return dict({class_name(name): (name, classes) for name, classes in map(parse_target, options)}.values())
+
+
+def parse_target(option: str) -> tuple[str, tuple[str, ...]]:
+    """Parse COLUMN or COLUMN=CLASS,CLASS."""
+    name, has_classes, listed = (part.strip() for part in option.partition("="))
+    classes = tuple(each.strip() for each in listed.split(",")) if has_classes else ()
+    if not name or (has_classes and (len(classes) < 2 or not all(classes))):
+        raise InputError(f"--target {option}: write it as diagnosis, or as diagnosis=benign,malignant")
+    return name, classes
 
 
 def data_section(layout: str, patient_pattern: str | None) -> Data:

@@ -17,14 +17,12 @@ from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
 from fedward_imaging.datasets.checks import with_common_dimensions
-from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
-from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.label_table import has_table
 from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.split_files import follow_split_json
+from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import find_folder, problems_of
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.notices import NoticeCode
@@ -141,9 +139,10 @@ def split_dataset(
 def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
     """Return the classes of the source, or a warning if it is split with its masks and its table cannot be read."""
     if folder.targets:
-        return Classes.of(folder), []
+        return Classes(folder), []
     try:
-        return Classes.of(find_classified(source, None, layout)) if has_table(walk(source)[0]) else None, []
+        classified = classes_beside(source, layout)
+        return Classes(classified) if classified else None, []
     except RefusedError as refused:
         message, _, remedy = explain(refused).partition("; ")
         return None, [Notice(NoticeCode.FILES_UNUSED, 1, f"the table of labels is not copied: {message}", remedy)]

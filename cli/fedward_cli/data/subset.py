@@ -18,14 +18,18 @@ from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder
 from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.colours import COLOURS
+from fedward_imaging.datasets.columns import has_column
 from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.datasets.pairs import PAIRS_FORMAT
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
 
 _CREDITS = re.compile(r"licen[cs]e|readme|citation|copying|notice|credits|authors|acknowledge?ment", re.IGNORECASE)
 _LISTS = ("training", "validation", "val", "valid", "dataset")
 _ABOUT_CASES = (*_LISTS, "test", "testing", "numTraining", "numValidation", "numTest", "validationFold", "patients")
+_RESOLVED = ("labelTable", "splitColumn", "patientFolder")
+"""A subset has their result in its labels.csv, split.json and "patients"."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,15 +63,18 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
     used = {path for case in folder.cases for path in _files(case)}
     base = os.path.commonpath([os.path.normpath(path.absolute()) for path in (description.folder, *used)])
     beside = [path for path in files if path.parent in (root, description.folder) and path not in used]
-    meaning = {key: value for key, value in description.document.items() if key not in _ABOUT_CASES}
+    meaning = {key: value for key, value in description.document.items() if key not in (*_ABOUT_CASES, *_RESOLVED)}
+    table = classes.folder.tables[0] if classes and classes.folder.table else None
+    if table is None or not has_column(table, description.columns.get("patient", "")):
+        meaning.pop("patientColumn", None)
     # What the reader infers from all cases, it could infer differently from a few.
     if folder.format in RELEASES:
         for key in ("channel_names", "modality", "labels"):
             meaning.pop(key, None)
         if layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
             meaning["labels"] = _labels(folder)
-    elif folder.format == "masks":
-        meaning["labels"] = _labels(folder)
+    elif folder.format in ("masks", PAIRS_FORMAT):
+        meaning["labels"] = meaning["labels"] if description.background else _labels(folder)
         if not description.channels and folder.channels != COLOURS:
             meaning["channel_names"] = dict(enumerate(folder.channels))
     elif folder.targets and not description.channels:

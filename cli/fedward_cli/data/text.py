@@ -98,7 +98,7 @@ def _row(title: str, text: str) -> str:
 
 
 def _remedy(text: str) -> str:
-    return _row("remedy", text if text.endswith(".") else f"{text[:1].upper()}{text[1:]}.")
+    return _row("remedy", text if text.endswith((".", ":")) else f"{text[:1].upper()}{text[1:]}.")
 
 
 def _statistics(statistics: Statistics) -> Iterator[str]:

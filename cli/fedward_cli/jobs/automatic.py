@@ -12,7 +12,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.inheritance import inherited_fields
-from fedward_cli.errors import InputError, damaged
+from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
@@ -22,6 +22,7 @@ from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_close
 from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
+from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 from fedward_protocol.pretrained import PRETRAINED
 from fedward_protocol.reasons import RefusedError
@@ -64,6 +65,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         if site not in found.statistics:
             causes = (str(each) for each in found.findings if each.warning.sites == (site,))
             raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    job = _with_findings_as_targets(job, found, say)
     limited = _within_gpu_memory(job.job, len(found.statistics))
     initial = _slice_network_in(job.weights) if job.earlier is None else None
     if initial == MOBILENET_UNET and limited.spec.model.network is None:
@@ -92,6 +94,19 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     completed = _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
     return replace(completed, inherited=inherited_fields(choices))
+
+
+def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str], None]) -> JobFile:
+    """Replace a target whose cells list several findings by these, as the sites have read it."""
+    spec = _fields(job.job)
+    given = {class_name(target["name"]): target for target in spec.get("data", {}).get("targets", ())}
+    lists = {key for key in given if not all(site.target(key) for site in found.statistics.values())}
+    if not lists:
+        return job
+    names = [name for name in found.targets() if class_name(name) not in lists]
+    say(visible(f"cells list several findings, so each is a target: {', '.join(names)}"))
+    targets = [given.get(class_name(name), {"name": name, "classes": [ABSENT, PRESENT]}) for name in names]
+    return job.with_spec(spec | {"data": spec["data"] | {"targets": targets}})
 
 
 def _slice_network_in(weights: Path | None) -> str | None:

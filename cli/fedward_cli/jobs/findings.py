@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from fedward_autoconfig.channels import are_shared
 from fedward_cli.results import DataWarning
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Training
@@ -33,6 +34,11 @@ class SiteData:
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+
+    def targets(self) -> list[str]:
+        """Return those of all sites. A column that lists findings has become a target for each."""
+        names = {class_name(each.name): each.name for site in self.statistics.values() for each in site.targets}
+        return list(names.values())
 
     def unsolved(self, training: Training, channels: Sequence[str] = ()) -> list[Finding]:
         """Return the findings that a job's settings do not deal with."""

@@ -35,12 +35,14 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     """
     from fedward_imaging.datasets.refusals import explain
     from fedward_imaging.survey import survey
+    from fedward_imaging.survey.brightness import compare_patterns
 
     # The findings say the same as the reader's log, once.
     logging.getLogger("fedward_imaging").addHandler(logging.NullHandler())
     spec = job.job.spec
     targets = spec.data.wanted_classes
     found = SiteData()
+    brightness = {}
     for site, folder in job.data_folders().items():
         say(f"checking the data of {site}")
         # As on a cluster: the statistics shape the plan, which goes to the hub and to every site.
@@ -59,7 +61,8 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         found.findings += _findings(site, surveyed.notices, "affected")
         if surveyed.statistics:
             found.statistics[site] = surveyed.statistics
-    for each in compare_sites(found.statistics, targets=list(targets or ())):
+            brightness[site] = surveyed.brightness
+    for each in [*compare_sites(found.statistics, list(found.targets())), *compare_patterns(brightness)]:
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)
         found.findings.append(Finding(warning))
     return found

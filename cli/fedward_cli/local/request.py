@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedward_cli.data.options import parse_target
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import sourceless_spec
 from fedward_cli.jobs.job_file import JobFile, load_job
@@ -68,15 +69,8 @@ class Request:
         return training | external
 
     def _targets(self) -> list[dict[str, object]]:
-        """Parse COLUMN or COLUMN=CLASS,CLASS."""
-        targets: list[dict[str, object]] = []
-        for option in self.targets:
-            name, has_classes, listed = (part.strip() for part in option.partition("="))
-            classes = [each.strip() for each in listed.split(",")]
-            if not name or (has_classes and (len(classes) < 2 or not all(classes))):
-                raise InputError(f"--target {option}: write it as diagnosis, or as diagnosis=benign,malignant")
-            targets.append({"name": name, "classes": classes} if has_classes else {"name": name})
-        return targets
+        targets = map(parse_target, self.targets)
+        return [{"name": name, "classes": list(classes)} if classes else {"name": name} for name, classes in targets]
 
     def _shorthands(self) -> list[str]:
         """Return the options that stand for a field, in the form of `--set`."""

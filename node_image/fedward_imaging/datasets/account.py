@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.cases import Case, Folder, Unused
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.names import stem_of
@@ -42,18 +42,6 @@ class Role(StrEnum):
     UNUSED = "unused"
 
 
-class Unused(StrEnum):
-    """Why a file is not read."""
-
-    FORMAT = "in a format that is not read"
-    NO_CASE = "of no case"
-    NO_CLASS = "without a class"
-    TEST = "for testing, without labels"
-    MASK = "taken for masks"
-    TABLE = "with a table that is not read"
-    OTHER = "of another kind"
-
-
 @dataclass(frozen=True, slots=True)
 class FileGroup:
     """Files with one role.
@@ -75,7 +63,7 @@ class FileGroup:
             more = f" and {self.count - len(self.examples)} more" if self.count > len(self.examples) else ""
             return f"{self.count} file{'' if self.count == 1 else 's'} {self.why}: {', '.join(self.examples)}{more}"
         if self.role in (Role.SCAN, Role.MASK):
-            return f"{self.count} of {self.role} ({self.place})"
+            return f"{self.count} {self.role.removesuffix('s')} file{'' if self.count == 1 else 's'} ({self.place})"
         return listed(self.examples)
 
 
@@ -99,7 +87,7 @@ class Account:
     def line(self) -> str:
         """Return the account in one line."""
         files = ", ".join(str(group) for group in self.files if group.role in (Role.SCAN, Role.MASK))
-        parts = [f"files: {files}", *(f"{topic}: {source}" for topic, source in self.sources.items())]
+        parts = [files, *(f"{topic}: {source}" for topic, source in self.sources.items())]
         if unused := self.groups(Role.UNUSED):
             parts.append("unused: " + listed(f"{group.count} {group.why}" for group in unused))
         return "; ".join(parts)
@@ -114,7 +102,7 @@ def account_of(folder: Folder, data: Data) -> Account:
     uses |= dict.fromkeys(_files_of(folder.test_cases), Unused.TEST)
     uses |= dict.fromkeys(_files_of(filter(folder.is_unclassified, folder.cases)), Unused.NO_CLASS)
     uses |= _uses_of([case for case in folder.cases if not folder.is_unclassified(case)])
-    uses |= dict.fromkeys(folder.tables, Role.TABLE)
+    uses |= {table.path: Role.TABLE for table in folder.tables}
     places = {root, folder.description.parent if folder.description else root}
     for path in files:
         if path not in uses and may_be_opt_out_list(path.relative_to(root)):

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from pathlib import Path
 from typing import Generic, TypeVar
 
+from fedward_imaging.datasets.tables import Table
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -27,17 +29,33 @@ TEST = "test"
 T = TypeVar("T")
 
 
+class Unused(StrEnum):
+    """Why a file is not read."""
+
+    FORMAT = "in a format that is not read"
+    NO_CASE = "of no case"
+    NO_CLASS = "without a class"
+    TEST = "for testing, without labels"
+    MASK = "taken for masks"
+    TABLE = "with a table that is not read"
+    OTHER = "of another kind"
+
+
 @dataclass(frozen=True, slots=True)
 class Volume:
     """An image: a file, or one channel of a file with several.
 
     Attributes:
         channels: how many the file should have, if that is declared.
+        further: more masks of the same label, such as that of a second lesion.
+        background: the value of a label map that changes places with 0.
     """
 
     path: Path
     channel: int | None = None
     channels: int | None = field(default=None, compare=False)
+    further: tuple[Path, ...] = ()
+    background: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +72,7 @@ class Case:
         fault: the reason and detail why the files do not make a case.
         classes: for classification, its class of each target for which that is known.
         lines: those of its rows in the table of labels.
+        table: that table.
         aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
     """
 
@@ -67,6 +86,7 @@ class Case:
     classes: Mapping[str, str] = field(default_factory=dict)
     lines: tuple[int, ...] = ()
     aliases: tuple[str, ...] = ()
+    table: Path | None = None
 
     @property
     def image_files(self) -> tuple[Path, ...]:
@@ -77,7 +97,7 @@ class Case:
     def files(self) -> tuple[Path, ...]:
         """Each of its files once."""
         volumes = [*self.images.values(), self.label, *self.masks.values()]
-        return tuple(dict.fromkeys(volume.path for volume in volumes if volume is not None))
+        return tuple(dict.fromkeys(path for volume in volumes if volume for path in (volume.path, *volume.further)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +128,7 @@ class Folder:
     """What was found in a data set's folder.
 
     Attributes:
-        format: as in `data.format`, or "masks"; for classification "table" or "folders".
+        format: as in `data.format`, or "masks" or "pairs"; for classification "table" or "folders".
         cases: sorted by name.
         channels: those that a complete case has.
         labels: what the values in the label maps mean. For a scan in memory, use its `legend`.
@@ -127,6 +147,8 @@ class Folder:
         declared_targets: those that dataset.json lists.
         table: its table of labels, if that was read; the first, if there are several.
         tables: all that were read.
+        findings: for the targets that are findings in cells that list several, the name of that column.
+        is_table_chosen: by dataset.json or by its name, and not found by its content.
         sources: for the account, where its "classes", "patients" and "split" come from, as far as it gives them.
         columns: for the account, those of its tables by what they are read as.
         unused: for the account, the files that the reader has left aside, with the reason.
@@ -150,10 +172,12 @@ class Folder:
     targets: tuple[str, ...] = ()
     declared_targets: tuple[str, ...] = ()
     table: Path | None = None
-    tables: tuple[Path, ...] = ()
+    tables: tuple[Table, ...] = ()
+    findings: Mapping[str, str] = field(default_factory=dict)
+    is_table_chosen: bool = False
     sources: Mapping[str, str] = field(default_factory=dict)
     columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    unused: Mapping[Path, str] = field(default_factory=dict)
+    unused: Mapping[Path, Unused] = field(default_factory=dict)
 
     def with_source(self, topic: str, source: str) -> Folder:
         """Return the folder with the source of its "classes", "patients" or "split"."""

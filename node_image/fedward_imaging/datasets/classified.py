@@ -1,50 +1,44 @@
-"""Find the cases of a data set for classification: scans with a labels.csv, or in one folder for each class."""
+"""Find the cases of a data set for classification: scans with a table of labels, or in one folder for each class."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets import columns
-from fedward_imaging.datasets.cases import (
-    LISTED_FORMATS,
-    TEST,
-    TRAINING,
-    VALIDATION,
-    Case,
-    Folder,
-    Notice,
-    notice_about,
-)
-from fedward_imaging.datasets.class_folders import with_folder_classes
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, Case, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.class_source import FOLDER_TARGET, from_folders, from_tables
 from fedward_imaging.datasets.colours import with_colours
-from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description, invalid
+from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
 from fedward_imaging.datasets.files import count_kinds, walk
-from fedward_imaging.datasets.label_table import (
-    TABLE,
-    find_table,
-    has_table,
-    possible_targets,
-    read_label_table,
-    unused_column_notices,
-    with_rows,
-)
+from fedward_imaging.datasets.label_table import TABLE
 from fedward_imaging.datasets.layouts import detect_layout, find_cases
-from fedward_imaging.datasets.masks import without_numbered_masks
+from fedward_imaging.datasets.masks import UnnamedMasksError, without_numbered_masks
+from fedward_imaging.datasets.other_tables import with_other_tables
+from fedward_imaging.datasets.pairing import without_masks
+from fedward_imaging.datasets.pairs import PAIRS_FORMAT, have_sizes_of_scans
 from fedward_imaging.datasets.patients import with_common_patients, with_patients
-from fedward_imaging.datasets.split_files import with_sides
+from fedward_imaging.datasets.refusals import ExplainedError, setting
+from fedward_imaging.datasets.row_index import RowIndex
+from fedward_imaging.datasets.split_files import with_open_validation, with_sides
+from fedward_imaging.datasets.table_search import find_tables, has_table
 from fedward_imaging.datasets.tables import Table
-from fedward_imaging.datasets.unlabelled import group_scans, guess_channels, scan_files
-from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, Wanted, class_name
+from fedward_imaging.datasets.unlabelled import (
+    are_perhaps_frames,
+    chosen_scans,
+    group_scans,
+    guess_channels,
+    scan_files,
+)
+from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 TABLE_FORMAT = "table"
 FOLDERS_FORMAT = "folders"
 
-_FOLDER_TARGET = "class"
 _FEWEST_IN_UNASKED_FOLDER = 5
 """On average. Smaller folders are rather patients than classes."""
 
@@ -62,34 +56,27 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
     """
     files, unopened = walk(root)
     description = find_description(root, files)
-    wanted = _allowed(targets, description)
-    path = find_table(files)
-    table = read_label_table(path, list(wanted)) if path else None
-    folder, extras = _find_scans(root, description, files, layout, table)
-    if table:
-        wanted = wanted or dict.fromkeys(possible_targets(table), ())
-        _check_columns(table, wanted)
-        found = with_rows(root, table, [*folder.cases, *extras], list(wanted))
-        cases = [case for index, case in enumerate(found) if index < len(folder.cases) or case.lines]
+    wanted = targets or dict.fromkeys(description.targets, ())
+    candidates = find_tables(root, files, description, list(wanted))
+    folder, extras = _find_scans(root, description, files, layout, candidates.tables)
+    scans = folder.cases
+    if reading := from_tables(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
+        wanted = reading.wanted
+        cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
+        folder = replace(reading.record_in(folder), format=TABLE_FORMAT, is_table_chosen=candidates.are_chosen)
+        folder = replace(folder, cases=tuple(cases))
     else:
-        wanted = wanted or {_FOLDER_TARGET: ()}
-        cases = _in_folders(root, folder, wanted)
-    cases, notices = _with_wanted_classes(cases, wanted)
-    if table:
-        notices += unused_column_notices(table, cases)
-    if not any(case.side == VALIDATION for case in cases):
-        cases = [replace(case, side=None) if case.side == TRAINING else case for case in cases]
-    folder = folder.with_source("classes", path.name if path else "the folders")
+        wanted = wanted or {FOLDER_TARGET: ()}
+        folder = replace(from_folders(folder, wanted, description), format=FOLDERS_FORMAT)
+    folder = with_other_tables(folder, candidates, wanted, description)
+    cases, notices = _with_wanted_classes(folder.cases, wanted)
     return replace(
         folder,
-        format=TABLE_FORMAT if table else FOLDERS_FORMAT,
-        cases=tuple(sorted(with_common_patients(cases, folder.cases), key=lambda case: case.name)),
+        cases=tuple(sorted(with_common_patients(with_open_validation(cases), scans), key=lambda case: case.name)),
         unopened=unopened,
         notices=folder.notices + notices,
         targets=tuple(wanted),
         declared_targets=description.targets,
-        table=path,
-        tables=(path,) if path else (),
     )
 
 
@@ -102,41 +89,73 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
     try:
         folder = find_cases(root, layout)
     except RefusedError as refused:
-        if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(root, layout)):
+        if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(root, layout, refused)):
             return classified
         raise
+    if folder.format == PAIRS_FORMAT:
+        return _rather_classified(folder, root) or folder
     if any(case.label or case.masks for case in folder.cases):
         return folder
     return _unasked(root, layout) or folder
 
 
-def _unasked(root: Path, layout: str) -> Folder | None:
-    """Return the cases to classify, if the folder is evidently meant for that."""
+def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
+    """Return the cases to classify, if the folder is evidently meant for that.
+
+    Args:
+        root: the data set's folder.
+        layout: `data.format`.
+        refusal: why it cannot be segmented. Of two refusals, the one with an explanation says more.
+    """
     if has_table(walk(root)[0]):
         return find_classified(root, None, layout)
+    has_masks = isinstance(refusal, ExplainedError)
     try:
         folder = find_classified(root, None, layout)
+    except RefusedError as refused:
+        if refusal and not has_masks and isinstance(refused, ExplainedError):
+            raise
+        return None
+    if folder.table:
+        return None if has_masks and not folder.is_table_chosen else folder
+    return folder if folder.declared_targets or _has_evident_classes(folder, has_masks=has_masks) else None
+
+
+def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
+    classes = {name for case in folder.cases for name in case.classes.values()}
+    if not 1 < len(classes) <= len(folder.cases) / _FEWEST_IN_UNASKED_FOLDER:
+        return False
+    # Beside masks, folders may also hold patients, or versions of the same scans.
+    are_numbered = all(any(map(str.isdecimal, name)) for name in classes)
+    are_versions = 2 * len({path.name for case in folder.cases for path in case.files}) <= len(folder.cases)
+    return not (has_masks and (are_numbered or are_versions))
+
+
+def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
+    """Return the cases to classify if the data set is set up for that, and its masks do not serve the same cases."""
+    description = find_description(root, walk(root)[0])
+    if description.labels or description.mask_names:
+        return None
+    try:
+        folder = find_classified(root)
     except RefusedError:
         return None
-    classes = {name for case in folder.cases for name in case.classes.values()}
-    is_evident = 1 < len(classes) <= len(folder.cases) / _FEWEST_IN_UNASKED_FOLDER
-    return folder if folder.declared_targets or is_evident else None
-
-
-def _allowed(targets: Wanted | None, description: Description) -> Wanted:
-    declared = set(map(class_name, description.targets))
-    for target in targets or ():
-        if declared and class_name(target) not in declared:
-            raise invalid(f'does not list "{target}" under "targets"; choose one of those, or add it')
-    return targets or dict.fromkeys(description.targets, ())
+    is_evident = folder.is_table_chosen if folder.table else _has_evident_classes(folder, has_masks=True)
+    if not is_evident and not folder.declared_targets:
+        return None
+    classified = {(case.image_files, case.patient, case.side) for case in folder.cases if case.classes}
+    drawn = {(case.image_files, case.patient, case.side) for case in pairs.cases if case.label}
+    return None if classified == drawn and have_sizes_of_scans(pairs) else folder
 
 
 def _find_scans(
-    root: Path, description: Description, files: list[Path], layout: str, table: Table | None
+    root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, list[Case]]:
-    """Return the scans of the folder's layout, and further ones that count only if the table names them."""
+    """Return the scans of the folder's layout, and further ones that count only if a table names them."""
     # The layouts for segmentation name cases, channels and patients; their labels do not matter here.
-    known = detect_layout(replace(description, document={"labels": {}} | description.document), files, layout)
+    known = None
+    with suppress(UnnamedMasksError):
+        known = detect_layout(replace(description, document={"labels": {}} | description.document), files, layout)
     if known and known.format not in LISTED_FORMATS and not any(case.label or case.masks for case in known.cases):
         known = None
     scans = [replace(case, label=None, masks={}) for case in known.cases if case.images] if known else []
@@ -146,10 +165,9 @@ def _find_scans(
         used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
         others = group_scans([path for path in images if path not in used], known.channels)
         folder = Folder(known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others), root=root)
+        folder = replace(folder, unused={path: Unused.MASK for case in known.cases for path in case.files})
     elif images:
-        named = [cell for row in table.rows for cell in row.cells] if table else []
-        channels = tuple(description.channels.values()) or guess_channels(images, named)
-        folder = Folder(TABLE_FORMAT, tuple(group_scans(images, channels)), channels, {}, root=root)
+        folder = _loose_scans(root, description, images, tables)
     else:
         detail = (
             f"no scan found among {count_kinds(files)}; expected pictures or volumes with a {TABLE}, or in one folder "
@@ -166,28 +184,23 @@ def _find_scans(
     return folder, list(extras)
 
 
-def _check_columns(table: Table, wanted: Wanted) -> None:
-    if not wanted:
-        raise table.invalid(f"has no column of classes in line {table.header.line}; add one, such as diagnosis")
-    for target, classes in wanted.items():
-        column = columns.target_column(table, target)
-        if not classes and (cause := columns.why_no_classes(table, column)):
-            raise table.invalid(f'{cause}, in its column "{target}"; choose a column of classes')
-
-
-def _in_folders(root: Path, folder: Folder, wanted: Wanted) -> list[Case]:
-    target, *others = wanted
-    cases = with_folder_classes(root, folder.cases, target)
-    sizes = Counter(class_name(case.classes[target]) for case in cases if case.classes)
-    # CASE/ct.nii.gz has a folder for each case.
-    are_classes = 0 < len(sizes) <= MOST_CLASSES and (max(sizes.values()) > 1 or bool(wanted[target]))
-    if not are_classes or max(map(len, sizes)) > LONGEST_NAME:
-        detail = f'the folder has no {TABLE}, and no folder for each class; add a {TABLE} with "image" and "{target}"'
-        raise RefusedError(Reason.LABEL_MISSING, detail)
-    if others:
-        detail = f"folders give one target, and the job has {len(wanted)}; add a {TABLE} with a column for each"
-        raise RefusedError(Reason.LABEL_MISSING, detail)
-    return cases
+def _loose_scans(root: Path, description: Description, images: Sequence[Path], tables: Sequence[Table]) -> Folder:
+    """Group the images of a folder that has no known layout into scans, without the masks among them."""
+    # A declared channel may hold a mask, such as the outline of a lesion.
+    scans = list(images) if len(description.channels) > 1 else without_masks(root, images)
+    masks = dict.fromkeys(set(images).difference(scans), Unused.MASK)
+    scans = chosen_scans(root, scans, description)
+    named = [cell for table in tables for row in table.rows for cell in row.cells]
+    channels = tuple(description.channels.values()) or guess_channels(scans, named)
+    cases = group_scans(scans, channels)
+    notices = notice_about(
+        [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
+        NoticeCode.CHANNELS_ASSUMED,
+        f"numbered pictures are read as the {len(channels)} channels of one scan, but may be frames or slices",
+        'If they are channels, name each under "channel_names" in dataset.json. To make each picture a case, add:',
+        setting("channel_names", ["image"]),
+    )
+    return Folder(TABLE_FORMAT, tuple(cases), channels, {}, root=root, notices=notices, unused=masks)
 
 
 def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
@@ -207,7 +220,7 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
         [case.name for case in cases if not case.classes],
         NoticeCode.CLASS_UNKNOWN,
         "scans have no class, and are left out",
-        f"If their classes are known, add them to {TABLE}, or move the scans into the folders of their classes.",
+        "If their classes are known, add them to the table, or move the scans into the folders of their classes.",
     )
     spelt = []
     for case in cases:

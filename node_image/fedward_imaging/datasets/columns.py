@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from fedward_imaging.datasets.tables import Row, Table
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.tables import Row, Table, TableError
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.name_index import CASE as CASE
 from fedward_protocol.datasets.name_index import FILE as FILE
 from fedward_protocol.datasets.name_index import NUMBER as _NUMBER
@@ -14,7 +16,6 @@ from fedward_protocol.datasets.name_index import PATIENT as PATIENT
 from fedward_protocol.datasets.name_index import ROUNDED, without_decimals
 from fedward_protocol.datasets.name_index import UNSPECIFIC as UNSPECIFIC
 from fedward_protocol.datasets.name_index import has_role as has_role
-from fedward_protocol.reasons import RefusedError
 
 ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
 SPLIT = re.compile("split")
@@ -27,17 +28,13 @@ _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])"
 """What people, R, pandas, databases and spreadsheets write for a missing value."""
 
 
-class ColumnMissingError(RefusedError):
-    """A table lacks a target's column.
-
-    Attributes:
-        columns: those that it has. They are not in the detail, which can leave the site.
-    """
+class ColumnMissingError(TableError):
+    """A table lacks a column. The explanation lists those that it has."""
 
     def __init__(self, table: Table, detail: str) -> None:
-        refused = table.invalid(detail)
-        super().__init__(refused.reason, refused.detail)
-        self.columns = tuple(filter(None, table.columns))
+        super().__init__(table.path, detail, table.columns)
+        cause, _, remedy = self.explanation.partition("; ")
+        self.explanation = f"{cause}, only {listed(self.columns, 20)}; {remedy}"
 
 
 def is_key(name: str) -> bool:
@@ -62,6 +59,24 @@ def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
     return found[0] if found else None
 
 
+def has_column(table: Table, name: str) -> bool:
+    """Return whether a table has a column of this name, in any spelling."""
+    return class_name(name) in map(class_name, table.columns)
+
+
+def declared_column(table: Table, name: str, role: str) -> int:
+    """Return the position of the column that dataset.json names for the scan, the patient or the split.
+
+    Raises:
+        RefusedError: there is none.
+    """
+    found = [index for index, own in enumerate(table.columns) if class_name(own) == class_name(name)]
+    column = only_column(table, found, f"the {role}")
+    if column is None:
+        raise ColumnMissingError(table, f'lacks the "{role}Column" of dataset.json; correct that name')
+    return column
+
+
 def target_column(table: Table, target: str) -> int:
     """Return the position of a target's column.
 
@@ -81,6 +96,16 @@ def target_column(table: Table, target: str) -> int:
 def class_in(cell: str) -> str | None:
     """Return the class in a cell, or None if it is unknown."""
     return written_class(cell) if cell and not _UNKNOWN.fullmatch(cell) else None
+
+
+def meanings(column: str, description: Description) -> dict[str, str]:
+    """Return the classes that dataset.json gives the cells of a column, by the cells' compared spelling."""
+    return description.cell_values.get("", {}) | description.cell_values.get(class_name(column), {})
+
+
+def meaning_of(cell: str, column: str, description: Description) -> str:
+    """Return the class that dataset.json gives a cell, or else the cell."""
+    return meanings(column, description).get(class_name(cell), cell) if description.cell_values else cell
 
 
 def why_no_classes(table: Table, column: int) -> str | None:

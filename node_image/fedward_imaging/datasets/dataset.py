@@ -30,7 +30,7 @@ from fedward_imaging.datasets.checks import check, with_common_dimensions
 from fedward_imaging.datasets.classified import find_any
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.members import check_members, only_read, place_members, without_opt_outs
-from fedward_imaging.datasets.names import plain_channel
+from fedward_imaging.datasets.names import missing_channels, plain_channel
 from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.patients import case_patients, patients_of
 from fedward_imaging.datasets.regions import region_codes, undrawn_regions
@@ -138,8 +138,7 @@ def load_folder(
     channels = wanted_channels(data)
     offered = set(folder.channels).union(*(case.images for case in folder.cases))
     if absent := [channel for channel in channels if offered.isdisjoint({channel, plain_channel(channel)})]:
-        detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(folder.channels)}"
-        raise RefusedError(Reason.MODALITY_MISSING, detail)
+        raise missing_channels(absent, folder.channels, sorted(offered))
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
     enrolment = Enrolment(root, has_test=bool(data.test_fraction), is_external=is_external)
     found = check_members(folder, data, enrolment, lambda wanted: check(wanted, channels, prepare(wanted), threads))

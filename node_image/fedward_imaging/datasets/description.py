@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,7 @@ from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.names import distinct_channels, normal_name
 from fedward_imaging.io.formats import ENDINGS
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -30,6 +31,15 @@ _OPTIONAL_KEYS = (
     "validation",
     "validationFold",
     "regions_class_order",
+    "maskNames",
+    "scanNames",
+    "labelTable",
+    "scanColumn",
+    "patientColumn",
+    "splitColumn",
+    "classFolders",
+    "patientFolder",
+    "cellValues",
 )
 
 
@@ -47,6 +57,14 @@ class Description:
         patients: by case.
         fold: the cross-validation fold that is held out.
         targets: the columns of the table of labels that jobs may use, and whose classes may be shared.
+        background: its value in the label maps. In `labels`, that value stands for the maps' 0.
+        mask_names: words in the paths of the masks, by label; under "" if they are label maps.
+        scan_names: words in the paths of the scans.
+        tables: the paths of the tables of labels.
+        columns: the names of those for "scan", "patient" and "split".
+        class_folders: the names of the folders that are classes.
+        patient_level: that of the folders that are patients, from 1.
+        cell_values: for a column, or under "" for all, the class that a cell stands for; "" is unknown.
     """
 
     folder: Path
@@ -61,6 +79,14 @@ class Description:
     patient_pattern: str | None = None
     fold: int | None = None
     targets: tuple[str, ...] = ()
+    background: int = 0
+    mask_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    scan_names: tuple[str, ...] = ()
+    tables: tuple[str, ...] = ()
+    columns: dict[str, str] = field(default_factory=dict)
+    class_folders: tuple[str, ...] = ()
+    patient_level: int | None = None
+    cell_values: dict[str, dict[str, str]] = field(default_factory=dict)
 
 
 def invalid(detail: str) -> RefusedError:
@@ -92,11 +118,12 @@ def read_description(path: Path) -> Description:
     if missing not in ("empty", "unusable"):
         raise invalid('must give "missingMasks" as "empty" or "unusable"')
     fold = document.get("validationFold")
+    labels, background = _labels(document.get("labels", {}))
     return Description(
         folder=path.parent,
         document=document,
         channels=_channels(document),
-        labels=_labels(document.get("labels", {})),
+        labels=labels,
         class_order=tuple(_numbers(document.get("regions_class_order", []), "regions_class_order")),
         ending=_ending(document.get("file_ending", "")),
         undrawn=_undrawn(document.get("undrawn", [])),
@@ -105,6 +132,14 @@ def read_description(path: Path) -> Description:
         patient_pattern=_pattern(document.get("patientPattern")),
         fold=None if fold is None else whole_number(fold, "validationFold"),
         targets=_targets(document.get("targets")),
+        background=background,
+        mask_names=_mask_names(document.get("maskNames", {})),
+        scan_names=_texts(document.get("scanNames", []), "scanNames"),
+        tables=_texts(document.get("labelTable", []), "labelTable"),
+        columns=_columns(document),
+        class_folders=_texts(document.get("classFolders", []), "classFolders"),
+        patient_level=_level(document.get("patientFolder")),
+        cell_values=_cell_values(document.get("cellValues", {})),
     )
 
 
@@ -136,17 +171,26 @@ def _channels(document: dict[str, Any]) -> dict[int, str]:
         names = dict(enumerate(names))
     if not isinstance(names, dict) or not all(isinstance(name, str | int) for name in names.values()):
         raise invalid(f'must give "{key}" as {{"0": "CT"}}')
+    if not any(str(key).strip().isdecimal() for key in names):  # {"CT": 0}, in the order of "labels"
+        names = {number: name for name, number in names.items()} if _are_distinct_numbers(names.values()) else names
+    if not all(re.match(r"\s*\d", str(number)) for number in names):
+        raise invalid(f'must give "{key}" as {{"0": "CT"}}')
     numbered = dict(sorted((whole_number(number, key), str(name)) for number, name in names.items()))
     if len(numbered) < len(names) or not all(map(str.strip, numbered.values())):
         raise invalid(f'must give each channel in "{key}" its own number, and a name')
     return dict(zip(numbered, distinct_channels(numbered.values()), strict=True))
 
 
-def _labels(declared: Any) -> Labels:
-    """Read {"1": "spleen"} (Decathlon) or {"spleen": 1, "whole": [1, 2]} (nnU-Net)."""
+def _are_distinct_numbers(values: Collection[object]) -> bool:
+    return len({str(value).strip() for value in values if str(value).strip().isdecimal()}) == len(values)
+
+
+def _labels(declared: Any) -> tuple[Labels, int]:
+    """Read {"1": "spleen"} (Decathlon) or {"spleen": 1, "whole": [1, 2]} (nnU-Net), and the background's value."""
     if not isinstance(declared, dict):
         raise invalid('must give "labels" as {"background": 0, "liver": 1}')
     labels: dict[str, frozenset[int]] = {}
+    backgrounds: set[int] = set()
     for name, numbers in declared.items():
         if isinstance(numbers, str) and name.strip().isdecimal():
             name, numbers = numbers, name
@@ -154,15 +198,64 @@ def _labels(declared: Any) -> Labels:
         if not values or not name.strip():
             raise invalid('must give each of its "labels" a name and a value')
         if label_name(name) == "background":
-            if values != {0}:
-                raise invalid("gives the background another value than 0; relabel the maps, or rename that label")
+            backgrounds |= values
             continue
         name = IGNORE if label_name(name) == IGNORE else name.strip()
         labels[name] = labels.get(name, frozenset()) | values
     ignored = labels.get(IGNORE, frozenset())
     if any(values & ignored for name, values in labels.items() if name != IGNORE):
         raise invalid('gives "ignore" the value of another label; give it its own')
-    return labels
+    background = max(backgrounds, default=0)
+    if len(backgrounds) > 1 or (background and any(background in values for values in labels.values())):
+        raise invalid("gives the background several values, or that of a label; give it one of its own")
+    return {name: frozenset(value or background for value in values) for name, values in labels.items()}, background
+
+
+def _texts(declared: Any, key: str) -> tuple[str, ...]:
+    texts = declared if isinstance(declared, list) else [declared]
+    if not all(type(text) in (str, int) and re.search(r"[^\W_]", str(text)) for text in texts):
+        raise invalid(f'must give "{key}" as a name or a list of names')
+    return tuple(str(text).strip() for text in texts)
+
+
+def _mask_names(declared: Any) -> dict[str, tuple[str, ...]]:
+    if not isinstance(declared, dict):
+        return {"": _texts(declared, "maskNames")}
+    if not all(map(str.strip, declared)):
+        raise invalid('must give "maskNames" as "WORDS" or as {"LABEL": "WORDS"}')
+    return {label.strip(): _texts(texts, "maskNames") for label, texts in declared.items()}
+
+
+def _columns(document: dict[str, Any]) -> dict[str, str]:
+    columns = {role: document[f"{role}Column"] for role in ("scan", "patient", "split") if f"{role}Column" in document}
+    for role, name in columns.items():
+        if not isinstance(name, str) or not name.strip():
+            raise invalid(f'must give "{role}Column" as the name of a column')
+    return columns
+
+
+def _level(declared: Any) -> int | None:
+    if declared is not None and not re.fullmatch(r"[1-9]\d?", str(declared)):
+        raise invalid('must give "patientFolder" as a level of folders, such as 1 for those beside it')
+    return None if declared is None else int(declared)
+
+
+def _cell_values(declared: Any) -> dict[str, dict[str, str]]:
+    """Read {"-1": "0"} for all columns, or {"Edema": {"-1": null}} for one."""
+    form = 'must give "cellValues" as {"CELL": "CLASS"} or as {"COLUMN": {"CELL": "CLASS"}}'
+    if not isinstance(declared, dict):
+        raise invalid(form)
+    by_column = {column: cells for column, cells in declared.items() if isinstance(cells, dict)}
+    by_column[""] = {cell: name for cell, name in declared.items() if not isinstance(name, dict)}
+    if any(isinstance(name, list | dict) for cells in by_column.values() for name in cells.values()):
+        raise invalid(form)
+    return {
+        class_name(column): {
+            class_name(cell.strip()): "" if name is None else str(name) for cell, name in cells.items()
+        }
+        for column, cells in by_column.items()
+        if cells
+    }
 
 
 def _ending(declared: Any) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
+from collections.abc import Set
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -23,6 +24,9 @@ _TOLERANCE = 1e-3
 """Scaled and resampled label maps have values such as 1.00000002."""
 _WHITE = frozenset({255, 65535})
 _CHUNK_VOXELS = 1 << 20
+_MOST_PIXELS = 1 << 26
+_MOST_EXACT_VALUES = 4
+"""A picture with no more values was saved without loss, so each may be a label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,16 +63,18 @@ def read_label_map(case: Case, labels: Labels, undrawn: tuple[str, ...] = ()) ->
         raise RefusedError(Reason.LABEL_MISSING, detail)
     known = frozenset({0}).union(*labels.values())
     is_binary = len(known) == 2
-    file = read_file(case.label.path, known | _WHITE if is_binary else known)
+    stored = known | {case.label.background} | (_WHITE if is_binary else set())
+    file = read_file(case.label.path, stored)
     if labels and _is_named(file, labels):
         return _read_segments(file, labels, undrawn)
-    values = _whole_numbers(file, case.label, is_binary=is_binary)
+    findings: set[NoticeCode] = set()
+    values = _drawn_values(file, case.label, stored, findings, is_binary=is_binary)
     present = distinct_values(values)
     is_black_and_white = file.is_raster and (present - {0} <= _WHITE or present <= {0, 1})
     if is_binary and is_black_and_white and not present <= known:
         values = (values > 0) * np.uint16(max(known))
         present = distinct_values(values)
-    return LabelMap(replace(file, values=values[..., None]), labels, present)
+    return LabelMap(replace(file, values=values[..., None]), labels, present, frozenset(findings))
 
 
 def distinct_values(values: NDArray[Any]) -> frozenset[int]:
@@ -82,6 +88,37 @@ def distinct_values(values: NDArray[Any]) -> frozenset[int]:
     return frozenset(found)
 
 
+def is_almost_black_and_white(values: NDArray[Any]) -> bool:
+    """Return whether an 8-bit picture is a mask of 0 and 255 that was compressed or resized."""
+    if values.dtype != np.uint8 or values.size > _MOST_PIXELS:
+        return False
+    counts = np.bincount(values.ravel(order="K"), minlength=256)
+    dark, bright = counts[:64], counts[64:]
+    is_blurred = np.count_nonzero(counts) > _MOST_EXACT_VALUES and bright[:-1].any()
+    return bool(is_blurred and dark[:24].sum() >= 0.85 * dark.sum() and bright[-48:].sum() >= 0.7 * bright.sum())
+
+
+def _drawn_values(
+    file: ImageFile, volume: Volume, stored: Set[int], findings: set[NoticeCode], *, is_binary: bool
+) -> NDArray[Any]:
+    """Return a label map's values with the background as 0, together with those of its further masks."""
+    values = _whole_numbers(file, volume, is_binary=is_binary)
+    if volume.background:
+        is_one_bit = file.is_raster and volume.background in _WHITE and values.max() == 1
+        background = 1 if is_one_bit else volume.background
+        swapped = np.arange(MOST_LABELS, dtype=np.uint16)
+        swapped[[0, background]] = background, 0
+        values = swapped[values]
+    for path in volume.further:
+        other = read_file(path, stored)
+        drawn = _drawn_values(other, replace(volume, path=path, further=()), stored, findings, is_binary=is_binary)
+        added = align(replace(other, values=drawn[..., None]), file, ("a mask", "another mask"), findings)[..., 0]
+        if is_binary and values.any():  # one file may be of 1 bit, and the other of 8
+            added = (added > 0) * values.max()
+        values = np.maximum(values, added)
+    return values
+
+
 def _whole_numbers(file: ImageFile, volume: Volume, *, is_binary: bool) -> NDArray[Any]:
     count = file.values.shape[3]
     if file.is_colour and (file.values != file.values[..., :1]).any():
@@ -92,6 +129,8 @@ def _whole_numbers(file: ImageFile, volume: Volume, *, is_binary: bool) -> NDArr
     if ending_of(volume.path.name) in JPEG:
         if not is_binary or 0 < values.max() < 128:
             raise unreadable("JPEG changes the values of labels, and suits only black and white masks; export PNG")
+        return (values >= 128) * np.uint8(255)
+    if is_binary and file.is_raster and is_almost_black_and_white(values):
         return (values >= 128) * np.uint8(255)
     if values.dtype in (np.uint8, np.uint16):
         return values
@@ -152,7 +191,7 @@ def _read_masks(case: Case, labels: Labels) -> LabelMap:
     for name, volume in wanted:
         file = read_file(volume.path, _WHITE | {0, 1})
         canvas = canvas or _Canvas(file, labels)
-        values = _whole_numbers(file, volume, is_binary=True)
+        values = _drawn_values(file, volume, _WHITE | {0, 1}, findings, is_binary=True)
         if len(distinct_values(values) - {0}) > 1:
             detail = "a mask has several values besides 0; save a mask for each organ, or use a dataset.json"
             raise RefusedError(Reason.LABEL_CONVENTION, detail)

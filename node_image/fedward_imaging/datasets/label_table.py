@@ -1,8 +1,7 @@
-"""Give scans their classes, patients and sides from labels.csv."""
+"""Give scans their classes, patients and sides from a table of labels."""
 
 from __future__ import annotations
 
-import os
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
@@ -10,43 +9,27 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets import columns
-from fedward_imaging.datasets.cases import Case, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, Case
+from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.split_files import side_named
+from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
+from fedward_imaging.datasets.row_index import RowIndex
+from fedward_imaging.datasets.split_files import folder_side, side_named, side_within
 from fedward_imaging.datasets.tables import Row, Table, read_table
+from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.identifiers import caseless
-from fedward_protocol.datasets.name_index import Named, NameIndex
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 TABLE = "labels.csv"
 
-_TABLE_NAMES = re.compile(r"labels?(\.csv|\.tsv)+(\.txt)?", re.IGNORECASE)
-_SPREADSHEET_NAMES = re.compile(r"labels?(\.csv)?\.(xlsx?|ods|numbers)", re.IGNORECASE)
+_FEWEST_IN_PART = 4
 
 
-def find_table(files: Sequence[Path]) -> Path | None:
-    """Return the topmost table of labels among a folder's files.
-
-    Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if there are several, or only a spreadsheet's own file.
-    """
-    paths = sorted((path for path in files if _TABLE_NAMES.fullmatch(path.name)), key=lambda path: len(path.parts))
-    if len(paths) > 1 and len(paths[0].parts) == len(paths[1].parts):
-        detail = f"the folder holds several tables of labels; keep one {TABLE}, or give the folder of one data set"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
-    if not paths and any(_SPREADSHEET_NAMES.fullmatch(path.name) for path in files):
-        detail = f"the labels are in a spreadsheet's own format, which is not read; save the sheet as CSV in {TABLE}"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
-    return paths[0] if paths else None
-
-
-def has_table(files: Sequence[Path]) -> bool:
-    """Return whether a folder has a table of labels, even one that cannot be read."""
-    return any(_TABLE_NAMES.fullmatch(path.name) or _SPREADSHEET_NAMES.fullmatch(path.name) for path in files)
+class NoScanNamedError(ExplainedError):
+    """No column of a table names any scan of the folder."""
 
 
 def read_label_table(path: Path, targets: Sequence[str]) -> Table:
@@ -67,118 +50,185 @@ def possible_targets(table: Table) -> list[str]:
     return list(targets.values())[:MOST_TARGETS]
 
 
-def _index_of(root: Path, scans: Sequence[Case]) -> NameIndex:
-    def named(scan: Case) -> Named:
-        files = [Path(os.path.relpath(path, root)).as_posix() for path in scan.files]
-        return Named([scan.name], [scan.patient or ""], files)
-
-    return NameIndex(map(named, scans), stem_of)
-
-
 @dataclass(frozen=True, slots=True)
-class _Layout:
-    """The positions of a table's columns."""
+class Layout:
+    """The positions of a table's columns.
+
+    Attributes:
+        is_loose: the names of the scans only begin with the cells of `case`, or hold their numbers.
+    """
 
     case: int
     patient: int | None
     split: int | None
     targets: Mapping[str, int]
+    is_loose: bool = False
 
 
-def with_rows(root: Path, table: Table, scans: Sequence[Case], targets: Sequence[str]) -> list[Case]:
+def lacks_header(table: Table, index: RowIndex) -> bool:
+    """Return whether a table's first row names a scan where the name of the column of scans should be."""
+
+    def names_scans(column: int) -> bool:
+        return 2 * sum(bool(index.find(cell)) for cell in table.values(column)) > len(table.rows)
+
+    if any(map(columns.is_key, table.columns)):
+        return False
+    found = [index.find(name) for name in table.columns]
+    return any(0 < 2 * len(scans) < len(index.scans) and names_scans(column) for column, scans in enumerate(found))
+
+
+def check_header(table: Table, index: RowIndex) -> None:
+    """Refuse a table without a header."""
+    if lacks_header(table, index):
+        detail = f"has no header, since line {table.header.line} names a scan"
+        raise table.invalid(f"{detail}; add a first line that names the columns, such as image,diagnosis")
+
+
+def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description: Description) -> Layout:
+    """Find a table's columns. What dataset.json declares takes precedence over their names.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous; NoScanNamedError is one.
+    """
+    # Another table may have the patients or the split.
+    named = {
+        role: name for role, name in description.columns.items() if role == "scan" or columns.has_column(table, name)
+    }
+    declared = {role: columns.declared_column(table, name, role) for role, name in named.items()}
+
+    def column_for(role: str, pattern: re.Pattern[str]) -> int | None:
+        found = [declared[role]] if role in declared else columns.columns_with(table, pattern)
+        return columns.only_column(table, found, f"the {role}")
+
+    patient = column_for("patient", columns.PATIENT)
+    split = column_for("split", columns.SPLIT)
+    positions = {target: columns.target_column(table, target) for target in targets}
+    for is_loose in (False, True):
+        search = _CaseColumns(table, index, patient, is_loose)
+        candidates = [declared["scan"]] if "scan" in declared else search.candidates({*positions.values()})
+        if (case := next(filter(search.matches, candidates), None)) is not None:
+            return Layout(case, patient, split, positions, is_loose)
+    detail = f"names no scan of the folder below its header in line {table.header.line}"
+    refused = table.invalid(f'{detail}; give files in a column "image", or names of cases in a column "case"')
+    raise NoScanNamedError(refused.reason, refused.detail, refused.explanation)
+
+
+@dataclass(frozen=True, slots=True)
+class _CaseColumns:
+    """Finds the columns of a table that may name its scans."""
+
+    table: Table
+    index: RowIndex
+    patient: int | None
+    is_loose: bool
+
+    def found(self, column: int) -> list[frozenset[int]]:
+        cells = [columns.identifier_in(self.table, row, column) for row in self.table.rows]
+        return [self.index.find(cell, is_patient=column == self.patient, is_loose=self.is_loose) for cell in cells]
+
+    def matches(self, column: int) -> int:
+        return len(set(self.found(column)) - {frozenset()})
+
+    def candidates(self, targets: set[int]) -> list[int]:
+        """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
+        table = self.table
+        others = [column for column in range(len(table.columns)) if column not in targets]
+        files = [each for each in others if 2 * sum(map(bool, map(ending_of, table.values(each)))) > len(table.rows)]
+        named = [column for role in (columns.FILE, columns.CASE) for column in columns.columns_with(table, role)]
+        if not any(column in named and self.matches(column) for column in files):
+            self._refuse_several(self._of_other_scans(files))
+        # Other columns count only if none is named for cases, or they could stand in for one whose names are all wrong.
+        if files or named:
+            return sorted(
+                {*files, *named}, key=lambda column: (column not in files, [*named, column].index(column), column)
+            )
+        candidates = [each for each in others if table.columns[each] and self._names_most(each)]
+        if self.patient in candidates and any(self._is_within_patient(each) for each in candidates):
+            candidates.remove(self.patient)
+        self._refuse_several(candidates)
+        candidates = candidates or columns.columns_with(table, columns.UNSPECIFIC)
+        return candidates if self.patient is None else [*candidates, self.patient]
+
+    def _names_most(self, column: int) -> bool:
+        """The table may be that of a larger collection, of which the folder holds a part."""
+        matches = self.matches(column)
+        is_for_part = matches > _FEWEST_IN_PART and 2 * matches > len(self.index.scans)
+        is_text = not all(cell.isdecimal() for cell in self.table.values(column))
+        return 2 * matches > len(self.table.rows) or (is_for_part and is_text)
+
+    def _is_within_patient(self, column: int) -> bool:
+        if self.patient is None or column == self.patient:
+            return False
+        return all(map(frozenset.issubset, self.found(column), self.found(self.patient)))
+
+    def _of_other_scans(self, files: Sequence[int]) -> list[int]:
+        """Return the columns of files that name different scans, as those of the left and the right eye do."""
+        chosen: dict[int, frozenset[int]] = {}
+        for column in files:
+            scans = frozenset().union(*set(self.found(column)))
+            if scans and all(2 * len(scans & earlier) < len(scans) for earlier in chosen.values()):
+                chosen[column] = scans
+        return list(chosen)
+
+    def _refuse_several(self, candidates: Sequence[int]) -> None:
+        if len(candidates) > 1:
+            cause = f"{self.table.title} has several columns in line {self.table.header.line} that could name the scans"
+            raise competing(cause, [setting("scanColumn", self.table.columns[column]) for column in candidates])
+
+
+def with_rows(
+    table: Table, layout: Layout, index: RowIndex, description: Description, side: str | None = None
+) -> list[Case]:
     """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
+
+    Args:
+        table: one of labels.
+        layout: its columns.
+        index: of the scans.
+        description: what its cells mean.
+        side: that which the table is named after. It tells train/1.png from test/1.png.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
     """
-    index = _index_of(root, scans)
-    layout = _layout(table, index, targets)
     is_by_patient = layout.case == layout.patient
     rows: dict[int, list[Row]] = defaultdict(list)
     strays = []
+    has_studies = False
     for row in table.rows:
-        found = index.find(columns.identifier_in(table, row, layout.case), is_patient=is_by_patient)
+        cell = columns.identifier_in(table, row, layout.case)
+        found = _on_side(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), side)
         if len(found) > 1 and not is_by_patient:
-            detail = f"has a name in line {row.line} that fits {len(found)} scans"
-            raise table.invalid(f"{detail}; give the file with its folder and ending")
+            if not index.is_study(cell):
+                detail = f"has a name in line {row.line} that fits {len(found)} scans"
+                raise table.invalid(f"{detail}; give the file with its folder and ending")
+            has_studies = True
         for position in found:
             rows[position].append(row)
         if not found and any(columns.class_in(row.cells[column]) for column in layout.targets.values()):
             strays.append(row)
-    cases = [_described(table, layout, scan, rows[position]) for position, scan in enumerate(scans)]
+    if has_studies and layout.patient is None and not any(scan.patient for scan in index.scans):
+        layout = replace(layout, patient=layout.case)  # the views of a study must stay together
+    cases = [_described(table, layout, scan, rows[position], description) for position, scan in enumerate(index.scans)]
     lines = listed(str(row.line) for row in strays)
-    detail = f"{table.path.name} names no scan of the folder in line {lines}; correct the name, or remove the row"
+    detail = f"{table.title} names no scan of the folder in line {lines}; correct the name, or remove the row"
     for row in strays:
         name = stem_of(re.split(r"[/\\]", row.cells[layout.case])[-1]) or f"line {row.line}"
         stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail))
-        cases.append(_described(table, layout, stray, [row]))
+        cases.append(_described(table, layout, stray, [row], description))
     return cases
 
 
-def unused_column_notices(table: Table, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn about columns that seem to give the patients or the split that the cases lack, without quoting the table."""
-    names = [case.name for case in cases if case.lines]
-
-    def has_groups(role: re.Pattern[str]) -> bool:
-        sizes = (
-            len({caseless(cell) for cell in table.values(each) if cell}) for each in columns.columns_with(table, role)
-        )
-        return any(1 < size < len(names) for size in sizes)
-
-    notices: tuple[Notice, ...] = ()
-    if not any(case.patient for case in cases) and has_groups(columns.PERHAPS_PATIENT):
-        message = "cases may fall on both sides of the split, because a column that seems to name patients is not used"
-        remedy = f'If a column of {TABLE} names the patients, rename it to "patient".'
-        notices += notice_about(names, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
-    if not any(case.side for case in cases) and has_groups(columns.PERHAPS_SPLIT):
-        message = "cases are split by Fedward, because a column that seems to give a split or folds is not used"
-        remedy = f'To keep that split, give train, val or test in a column "split" of {TABLE}.'
-        notices += notice_about(names, NoticeCode.SPLIT_NOT_APPLIED, message, remedy)
-    return notices
+def _on_side(index: RowIndex, found: frozenset[int], side: str | None) -> frozenset[int]:
+    """Prefer the scans in the folder of a table's side. A table for training never means one in that for testing."""
+    if side is None:
+        return found
+    sides = {each: folder_side(folders_of(index.root, index.scans[each].files[0])) for each in found}
+    own = frozenset(each for each in found if sides[each] == side)
+    return own or frozenset(each for each in found if sides[each] != TEST)
 
 
-def _layout(table: Table, index: NameIndex, targets: Sequence[str]) -> _Layout:
-    patient = columns.only_column(table, columns.columns_with(table, columns.PATIENT), "the patient")
-    split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
-    positions = {target: columns.target_column(table, target) for target in targets}
-    return _Layout(_case_column(table, index, patient, {*positions.values()}), patient, split, positions)
-
-
-def _case_column(table: Table, index: NameIndex, patient: int | None, targets: set[int]) -> int:
-    """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
-
-    def found(column: int) -> list[set[int]]:
-        cells = [columns.identifier_in(table, row, column) for row in table.rows]
-        return [index.find(cell, is_patient=column == patient) for cell in cells]
-
-    def matches(column: int) -> int:
-        return len(set(map(frozenset, found(column))) - {frozenset()})
-
-    def lies_within_patient(column: int) -> bool:
-        return patient is not None and all(map(set.issubset, found(column), found(patient)))
-
-    others = [column for column in range(len(table.columns)) if column not in targets]
-    files = [column for column in others if 2 * sum(map(bool, map(ending_of, table.values(column)))) > len(table.rows)]
-    named = [column for role in (columns.FILE, columns.CASE) for column in columns.columns_with(table, role)]
-    # Other columns count only if none is named for cases, or they could stand in for one whose names are all wrong.
-    candidates = sorted({*files, *named}, key=lambda column: (column not in files, [*named, column].index(column)))
-    if not candidates:
-        candidates = [column for column in others if table.columns[column] and 2 * matches(column) > len(table.rows)]
-        if patient in candidates and any(lies_within_patient(column) for column in candidates if column != patient):
-            candidates.remove(patient)
-        if len(candidates) > 1:
-            detail = f"has several columns in line {table.header.line} that could name the scans"
-            raise table.invalid(f'{detail}; name the right one "image" or "case"')
-        candidates = candidates or columns.columns_with(table, columns.UNSPECIFIC)
-        candidates += [] if patient is None else [patient]
-    column = next((column for column in candidates if matches(column)), None)
-    if column is None:
-        detail = f"names no scan of the folder below its header in line {table.header.line}"
-        raise table.invalid(f'{detail}; give files in a column "image", or names of cases in a column "case"')
-    return column
-
-
-def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -> Case:
+def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], description: Description) -> Case:
     """Return a scan with its rows' values. The rows may repeat and complete each other."""
     if not rows:
         return scan
@@ -192,7 +242,7 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
 
     classes = {}
     for target, column in layout.targets.items():
-        cells = {row.line: columns.class_in(row.cells[column]) for row in rows}
+        cells = {row.line: columns.class_in(columns.meaning_of(row.cells[column], target, description)) for row in rows}
         if name := agreed(f'"{target}"', cells, {line: class_name(cell or "") for line, cell in cells.items()}):
             classes[target] = name
     patient = side = None
@@ -204,7 +254,7 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
         sides = {row.line: side_in(table, row, layout.split) for row in rows}
         side = agreed("the split", sides, sides)
     if side and scan.side is not None and side != scan.side:
-        detail = f"{table.path.name} splits differently in line {rows[0].line} than the data set's other files"
+        detail = f"{table.title} splits differently in line {rows[0].line} than the data set's other files"
         raise RefusedError(Reason.MALFORMED, f"{detail}; keep one of the two splits")
     return replace(
         scan,
@@ -212,6 +262,7 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
         patient=patient or scan.patient,
         side=side or scan.side,
         lines=tuple(row.line for row in rows),
+        table=table.path,
         aliases=(*(row.cells[layout.case] for row in rows), *filter(None, [scan.patient])),
     )
 
@@ -219,8 +270,8 @@ def _described(table: Table, layout: _Layout, scan: Case, rows: Sequence[Row]) -
 def side_in(table: Table, row: Row, column: int) -> str:
     """Return the side in a cell of the split, or "" if it is empty."""
     cell = row.cells[column]
-    side = side_named(cell) if columns.class_in(cell) else ""
+    side = side_named(cell) or side_within(cell) if columns.class_in(cell) else ""
     if side is None:
-        detail = f'{table.path.name} must give the "split" as train, val or test, or leave it empty'
+        detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'
         raise RefusedError(Reason.MALFORMED, f"{detail}; correct line {row.line}")
     return side

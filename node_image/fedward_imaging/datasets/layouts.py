@@ -11,7 +11,7 @@ from fedward_imaging.datasets.colours import with_colours
 from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Description, find_description, invalid
 from fedward_imaging.datasets.files import count_kinds, versions, walk
 from fedward_imaging.datasets.listed import find_listed
-from fedward_imaging.datasets.masks import check_masks, find_masks, has_layers
+from fedward_imaging.datasets.masks import UnnamedMasksError, check_masks, find_masks, has_layers
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.patients import with_patients
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
@@ -52,9 +52,11 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     files, unopened = walk(root)
     # Converted data sets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
-    folder = detect_layout(description, files, wanted)
+    folder = _detect_with_pairs(root, description, files, wanted)
     if folder is None or not folder.cases:
         raise _nothing_found(root, files, wanted)
+    if description.background and folder.labels == description.labels:
+        folder = replace(folder, cases=tuple(_with_background(case, description.background) for case in folder.cases))
     class_order = description.class_order if folder.labels == description.labels else ()
     folder = replace(
         folder,
@@ -88,6 +90,29 @@ def detect_layout(description: Description, files: list[Path], wanted: str) -> F
     return find_masks(description, files) or brats
 
 
+def _detect_with_pairs(root: Path, description: Description, files: list[Path], wanted: str) -> Folder | None:
+    """Look for scans beside masks if no other layout finds any labels."""
+    from fedward_imaging.datasets.pairs import find_pairs  # layouts are imported without image libraries
+
+    if wanted != "auto":
+        return detect_layout(description, files, wanted)
+    if description.mask_names:
+        return find_pairs(root, description, files)
+    try:
+        folder = detect_layout(description, files, wanted)
+    except UnnamedMasksError:
+        if pairs := find_pairs(root, description, files):
+            return pairs
+        raise
+    if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
+        return folder
+    return find_pairs(root, description, files) or folder
+
+
+def _with_background(case: Case, background: int) -> Case:
+    return replace(case, label=replace(case.label, background=background)) if case.label else case
+
+
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
     description = find_description(root, files)
     other = detect_layout(description, files, "auto")
@@ -98,8 +123,9 @@ def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
     else:
         detail = (
             f"no case found among {count_kinds(files)}; expected a dataset.json with imagesTr and labelsTr (Decathlon, "
-            "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, or CASE-t1c.nii.gz, "
-            "... (BraTS). To classify, name a target. For DICOM, run `fedward data import` first. "
+            "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, CASE-t1c.nii.gz, "
+            "... (BraTS), or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
+            "To classify, name a target. For DICOM, run `fedward data import` first. "
             "For a program that reads its own data, set format: files"
         )
     return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)

@@ -25,6 +25,10 @@ _LABEL_FILE = re.compile(r"(^|[-_. ])(seg|segmentation|label|labelmap|mask|gt)s?
 _LABEL_WORD = re.compile(r"(?<![a-z])(seg|segment|segmentation|label|labelmap|mask|gt)s?(?![a-z])")
 
 
+class UnnamedMasksError(RefusedError):
+    """The masks of the cases are not named after organs."""
+
+
 @dataclass(frozen=True, slots=True)
 class _Group:
     """The files of a case, and the folder or file that it is named after."""
@@ -203,7 +207,7 @@ def _with_named_labels(folder: Folder, description: Description) -> Folder:
     labelled = len({case.name for case, _ in drawn})
     if labelled > 1 and max(map(len, holders.values())) == 1:
         detail = "no two cases have a mask or segment of the same name; name each after its organ, such as liver"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        raise UnnamedMasksError(Reason.DATASET_FORMAT_UNKNOWN, detail)
     if labelled > 2 and not description.missing_is_empty:
         # As a label, one stray file would make all other cases unusable.
         drawn = [(case, name) for case, name in drawn if not _is_stray(case, name, holders[label_name(name)])]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from fedward_imaging.io.formats import NIFTI, ending_of, without_ending
 from fedward_protocol.datasets.channels import channel_name
@@ -41,6 +41,13 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
         )
         raise RefusedError(Reason.MODALITY_MISSING, detail)
     return channels
+
+
+def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterable[str]) -> RefusedError:
+    """Return the error for a job whose channels a data set lacks. Pictures are offered both in colour and as grey."""
+    others = ", ".join(name for name in offered if name not in own)
+    detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(own)}"
+    return RefusedError(Reason.MODALITY_MISSING, f"{detail}, or {others}" if others else detail)
 
 
 def normal_name(name: str) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.patients import patient_notices
+from fedward_imaging.datasets.patients import folder_notices, patient_notices
 from fedward_imaging.datasets.split import split_cases
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -30,6 +30,11 @@ FINDINGS = {
     NoticeCode.COLOUR_DROPPED: (
         "colour pictures are read as grey",
         "To use the colours, set data.modalities to [red, green, blue].",
+    ),
+    NoticeCode.LABEL_COVERS_MOST: (
+        "a label covers most of the scan and its border; the value 0 is read as background, whatever its name",
+        'If these masks are inverted, invert them. If all have another background, give its value under "labels" in '
+        'dataset.json, as in {"background": 255, "lesion": 0}.',
     ),
     NoticeCode.SEGMENTS_ABSENT: (
         "segmentations have no segment for some labels, which count as not present in those scans",
@@ -55,7 +60,7 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     )
     notices += _copy_notices(checked)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
-    notices += patient_notices(distinct, data.patient_pattern)
+    notices += folder_notices(folder, distinct, data.patient_pattern) or patient_notices(distinct, data.patient_pattern)
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices

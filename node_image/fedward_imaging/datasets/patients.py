@@ -12,7 +12,10 @@ from typing import Any
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.patient_folders import patient_level, with_folder_patients
+from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.visits import suspected_visits
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -55,16 +58,23 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
 
 
 def with_patients(folder: Folder, description: Description) -> Folder:
-    """Set the patients that dataset.json declares; its map takes precedence over its pattern."""
+    """Set the patients that dataset.json declares; its map takes precedence over its pattern, and that over folders."""
+    if description.patient_level:
+        folder = with_folder_patients(folder, description.folder, description.patient_level)
+        if not any(case.patient for case in folder.cases):
+            raise invalid('has a "patientFolder" below the deepest folder; count from 1 for those beside it')
     pattern = description.patient_pattern
     if not pattern and not description.patients:
         return folder
     names = CaseNames(case.name for case in folder.cases + folder.test_cases)
     listed = {names.resolve(name): patient for name, patient in description.patients.items()}
 
+    def by_folder(case: Case) -> str | None:
+        return case.patient if description.patient_level else None
+
     def assign(case: Case) -> Case:
         matched = _match(pattern, case.name) if pattern else None
-        return replace(case, patient=listed.get(normal_name(case.name), matched))
+        return replace(case, patient=listed.get(normal_name(case.name), matched) or by_folder(case))
 
     cases = tuple(map(assign, folder.cases))
     if not any(case.patient for case in cases):
@@ -100,9 +110,29 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
         message = "the pattern or map of patients misses cases, which count as one patient each"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
-    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)})
+    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name) and not _counts_class(case)})
     message = "cases may belong to the same patient and fall on both sides of the split"
     return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+
+
+def _counts_class(case: Case) -> bool:
+    """Return whether a case is named after its class and a number, as benign_7 is."""
+    match = re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name)
+    return match is not None and class_name(match[1]) in map(class_name, case.classes.values())
+
+
+def folder_notices(folder: Folder, cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
+    """Warn about scans to classify that lie in folders like those of patients, if nothing gives their patients."""
+    base = folder.description.parent if folder.description else folder.root
+    is_known = pattern or any(case.patient or _match(_BRATS_OR_BIDS, case.name) for case in cases)
+    level = patient_level(base, cases) if base and folder.targets and not is_known else None
+    return notice_about(
+        [case.name for case in cases] if level else [],
+        NoticeCode.SAME_PATIENT_SUSPECTED,
+        "cases that share a folder may belong to the same patient and fall on both sides of the split",
+        "If these folders are patients, add to dataset.json:",
+        setting("patientFolder", level),
+    )
 
 
 def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:

@@ -9,16 +9,18 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import Case, Folder, Labels, Volume
+from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume
 from fedward_imaging.datasets.colours import colour_index
 from fedward_imaging.datasets.label_maps import LabelMap, read_label_map
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
-from fedward_imaging.io.image_file import LUMA, ImageFile, unreadable
+from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
 from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
+
+_MOST_OF_BORDER = 0.75
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +92,18 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     labels = np.asfortranarray(reference.grid.to_ras(aligned[..., 0]), np.uint16)
     if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
         labels = labels.copy(order="F")
+    if _has_label_for_background(labels, label_map.legend):
+        findings.add(NoticeCode.LABEL_COVERS_MOST)
     return Scan(image, labels, reference.affine, label_map.legend, frozenset(findings))
+
+
+def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> bool:
+    """Return whether one label covers most of a scan and nearly all of its border, as in an inverted mask."""
+    counts = np.bincount(border_of(labels))
+    value = int(counts.argmax())
+    if not value or value in legend.get(IGNORE, ()) or counts[value] < _MOST_OF_BORDER * counts.sum():
+        return False
+    return bool(2 * np.count_nonzero(labels == value) > labels.size)
 
 
 def read_labels(case: Case) -> tuple[NDArray[np.uint16], ImageFile]:

@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -14,6 +15,7 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALID
 from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
+from fedward_imaging.datasets.words import folder_words, folders_of, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
@@ -26,13 +28,57 @@ _TABLE = "meta.csv"
 SPLIT_FILES = (SPLIT, _FOLDS, _TABLE)
 _TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
 _LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
+_SIDE_NAMES = {
+    TRAINING: re.compile("train(ing)?(set)?"),
+    VALIDATION: re.compile("val(id(ate|ating|ation)?)?(set)?"),
+    TEST: re.compile("test(ing)?(set)?"),
+}
+_SHORT_SIDES = {"tr": TRAINING, "va": VALIDATION, "ts": TEST}
 _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
 def side_named(name: str) -> str | None:
     """Return the side that a cell or a folder is named after, such as "Train" or "val"."""
-    return (_TABLE_SIDES | _LIST_SIDES).get(caseless(name))
+    return next((side for side, pattern in _SIDE_NAMES.items() if pattern.fullmatch(caseless(name))), None)
+
+
+@lru_cache(maxsize=4096)
+def side_within(name: str) -> str | None:
+    """Return the side that one word of a name stands for, as in train_images or "Test Set"."""
+    words = [piece for word in folder_words(name) for piece in pieces_of(word)]
+    sides = set(filter(None, map(side_named, words)))
+    if len(words) == 2 and words[0] == "images":  # nnU-Net's imagesTr
+        sides |= {side for short, side in _SHORT_SIDES.items() if words[1] == short}
+    return sides.pop() if len(sides) == 1 else None
+
+
+def folder_side(folders: Sequence[str]) -> str | None:
+    """Return the side of the innermost folder that is named after one."""
+    return next(filter(None, map(side_within, reversed(folders))), None)
+
+
+def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
+    """Return the side that each case's folders give, if they divide the cases at all."""
+    sides = [folder_side(folders_of(root, case.files[0])) if case.files else None for case in cases]
+    is_divided = len(set(sides) - {None}) > 1 and (TRAINING in sides or None in sides)
+    return sides if is_divided else [None] * len(cases)
+
+
+def with_folder_sides(folder: Folder, root: Path) -> Folder:
+    """Set the sides that folders such as train and test give."""
+    sides = sides_of_folders(root, folder.cases)
+    if not any(sides):
+        return folder
+    cases = with_open_validation([replace(case, side=side) for case, side in zip(folder.cases, sides, strict=True)])
+    return replace(folder, cases=tuple(cases)).with_source("split", "the folders")
+
+
+def with_open_validation(cases: Sequence[Case]) -> list[Case]:
+    """Leave the training cases undecided if no case is for validation, so that some of them become that."""
+    if any(case.side == VALIDATION for case in cases):
+        return list(cases)
+    return [replace(case, side=None) if case.side == TRAINING else case for case in cases]
 
 
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:

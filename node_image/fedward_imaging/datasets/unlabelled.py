@@ -12,12 +12,14 @@ from pathlib import Path
 from fedward_imaging.datasets.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.colours import colour_index
-from fedward_imaging.datasets.description import DESCRIPTION, read_description
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
 from fedward_imaging.datasets.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
+from fedward_imaging.datasets.pairing import without_masks
 from fedward_imaging.datasets.scans import Images, read_images
-from fedward_imaging.io.formats import ending_of, same_format
+from fedward_imaging.datasets.words import folders_of, mentions
+from fedward_imaging.io.formats import PICTURES, ending_of, same_format
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -25,6 +27,9 @@ __all__ = ["Images", "find_scans", "read_images", "with_distinct_names"]
 
 _LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
 _MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
+_BIDS_EXTRAS = frozenset({"derivatives", "sourcedata"})
+_USUAL_CHANNELS = 4
+_MOST_CHANNELS = 16
 
 _Part = tuple[int | str | None, Path]
 """A file, with the number or name of the channel at the end of its name."""
@@ -52,17 +57,44 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
 
 def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     """Group image files into scans with distinct names, as `find_scans` does."""
-    return with_distinct_names(_scans(_without_unpacked(files), channels))
+    return with_distinct_names(_scans(without_unpacked(files), channels))
 
 
 def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
     """Return the images among a folder's files, without the labels."""
     images = []
     for path in files:
-        folders = map(str.lower, path.relative_to(folder).parts[:-1])
+        folders = map(str.lower, folders_of(folder, path))
         if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
             images.append(path)
     return images
+
+
+def chosen_scans(root: Path, images: Sequence[Path], description: Description) -> list[Path]:
+    """Return the images that dataset.json chooses or, of a BIDS data set, those that are not derived from others."""
+    if description.scan_names:
+        chosen = [path for path in images if any(mentions(root, path, text) for text in description.scan_names)]
+        if not chosen:
+            raise invalid('has "scanNames" that are in the path of no scan; give words of their folder or names')
+        return chosen
+    places = [folders_of(root, path) for path in images]
+    raw = [path for path, folders in zip(images, places, strict=True) if _BIDS_EXTRAS.isdisjoint(folders)]
+    return raw if any(path.name.startswith("sub-") for path in raw) else list(images)
+
+
+def named_path(path: Path, channels: Sequence[str]) -> Path:
+    """Return a file's path without the channel at the end of its name."""
+    scan, _ = _split_name(path, channels)
+    return scan if scan.parent == path.parent else path
+
+
+def are_perhaps_frames(cases: Sequence[Case]) -> bool:
+    """Return whether numbered pictures that became channels are more than usual, or not named after their case."""
+    files = [case.image_files for case in cases if len(case.image_files) > 1]
+    names = [_split_name(each[0], ()) for each in files if ending_of(each[0].name) in PICTURES]
+    if not names or not all(isinstance(key, int) for _, key in names):
+        return False
+    return max(map(len, files)) > _USUAL_CHANNELS or len({scan.name for scan, _ in names}) == 1 < len(names)
 
 
 def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[str, ...]:
@@ -80,7 +112,10 @@ def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[s
     if 2 * count > len(keys) and all(isinstance(key, str) for key in usual):
         return tuple(name for name in _MODALITIES if name in usual)
     lists_numbers = any(stem_of(cell).endswith("_0001") for cell in listed)
-    if 2 * count > len(keys) > 1 and usual == set(range(len(usual))) and not lists_numbers:
+    # In benign_0000 to benign_0011, more numbers than cases count pictures.
+    are_pictures = ending_of(files[0].name) in PICTURES
+    are_many = len(usual) > (max(_USUAL_CHANNELS, min(len(keys), _MOST_CHANNELS)) if are_pictures else _MOST_CHANNELS)
+    if 2 * count > len(keys) > 1 and usual == set(range(len(usual))) and not lists_numbers and not are_many:
         return distinct_channels(["image"] * len(usual))
     return ("image",)
 
@@ -108,10 +143,11 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
             found += _images_in(given.resolve())
         else:
             found.append(given.parent.resolve() / given.name)
-    return _without_unpacked(list(dict.fromkeys(found)))
+    return without_unpacked(list(dict.fromkeys(found)))
 
 
-def _without_unpacked(found: Sequence[Path]) -> list[Path]:
+def without_unpacked(found: Sequence[Path]) -> list[Path]:
+    """Leave out files such as CASE.nii beside CASE.nii.gz."""
     unpacked = {
         path
         for first, *others in versions(found)
@@ -123,7 +159,7 @@ def _without_unpacked(found: Sequence[Path]) -> list[Path]:
 
 def _images_in(folder: Path) -> list[Path]:
     files, _ = walk(folder)
-    images = scan_files(folder, files)
+    images = without_masks(folder, scan_files(folder, files))
     if not images:
         detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
         raise RefusedError(Reason.DATASET_EMPTY, detail)

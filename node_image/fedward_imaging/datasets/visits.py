@@ -21,8 +21,20 @@ def suspected_visits(names: Sequence[str]) -> list[str]:
     """Return the names that share their patient's part with another, in order."""
     originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
     numbered = list(originals)
-    suspects = {*_share_all_but_last_part(numbered), *_share_first_number(numbered)}
+    suspects = set(_share_all_but_last_part(numbered))
+    if not _are_first_visits(names):
+        suspects.update(_share_first_number(numbered))
     return sorted(originals[name] for name in suspects)
+
+
+def _are_first_visits(names: Sequence[str]) -> bool:
+    """Return whether all names end with one visit's number after a patient's code, as CENTRE01_201_1 does."""
+    endings = [re.search(r"[-_.]([A-Za-z\d]{1,5})[-_.](\d{1,2})$", name) for name in names]
+    if not all(endings) or len({ending[2] for ending in endings if ending}) != 1:
+        return False
+    codes = [ending[1] for ending in endings if ending]
+    # Visits and years recur from patient to patient.
+    return len(set(codes)) >= 0.8 * len(codes) and not any(re.fullmatch(r"(19|20)\d\d", code) for code in codes)
 
 
 def _code_letters(names: Sequence[str]) -> dict[str, re.Match[str] | None]:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets import columns
 from fedward_imaging.datasets.label_table import TABLE, read_label_table, side_in
+from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import Row, Table
 from fedward_imaging.importing.report import CannotImportError, Report
 from fedward_protocol.datasets.classes import class_name
@@ -140,7 +141,7 @@ def read_hospital_table(path: Path, targets: Sequence[str]) -> HospitalTable:
         split = columns.only_column(table, columns.columns_with(table, columns.SPLIT), "the split")
         entries = [_entry(table, row, (patient, accession), chosen, split) for row in table.rows]
     except RefusedError as refused:
-        raise CannotImportError(refused.detail) from None
+        raise CannotImportError(explain(refused)) from None
     return HospitalTable(path, tuple(targets), tuple(each for each in entries if each))
 
 

@@ -96,6 +96,11 @@ def with_four_axes(values: NDArray[Any], spatial: int) -> NDArray[Any]:
     return values.reshape(*values.shape[:3], -1)
 
 
+def border_of(values: NDArray[Any]) -> NDArray[Any]:
+    """Return the values on the four edges of a picture, or on the four sides of a stack of slices."""
+    return np.concatenate([values[0], values[-1], values[:, 0], values[:, -1]], axis=None)
+
+
 def millimetres(unit: str) -> float:
     """Return the length of a unit."""
     for length, names in _MILLIMETRES.items():

@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 from PIL import ExifTags, Image, ImageOps
 
 from fedward_imaging.io.grids import Grid
-from fedward_imaging.io.image_file import ImageFile, unreadable, with_four_axes
+from fedward_imaging.io.image_file import ImageFile, border_of, unreadable, with_four_axes
 from fedward_imaging.io.itk import read_itk
 
 _FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
@@ -61,6 +61,18 @@ def _has_deep_colour(path: Path) -> bool:
     return bit_depth == 16 and colour_type != 0
 
 
+def _with_black_as_background(indices: NDArray[Any], colours: NDArray[Any]) -> NDArray[Any]:
+    """An encoder that makes up a palette numbers the colours as it likes, so a black border need not have index 0."""
+    is_black = ~colours.any(axis=2)
+    is_on_black = border_of(is_black).mean() > 0.5
+    if not is_on_black or not indices[is_black].all() or indices.all():
+        return indices
+    if len(np.unique(indices)) > 2:
+        detail = "a label map's palette gives its black background another index than 0"
+        raise unreadable(f"{detail}; save it with one grey value for each label")
+    return np.asarray(~is_black, np.uint8)
+
+
 def _pixels(picture: Image.Image, labels: Set[int] | None) -> NDArray[Any]:
     if picture.mode == "P" and labels is not None:
         # Encoders store a grey picture with few values as a palette, whose indices then mean nothing.
@@ -70,7 +82,7 @@ def _pixels(picture: Image.Image, labels: Set[int] | None) -> NDArray[Any]:
         indices = np.asarray(picture)
         if is_grey and greys <= labels and len(greys) == len(np.unique(indices)):
             return colours[..., 0]
-        return indices
+        return _with_black_as_background(indices, colours)
     if picture.mode == "1":
         return np.asarray(picture).astype(np.uint8)
     if picture.mode in ("P", "PA", "CMYK", "YCbCr", "LAB"):

@@ -6,6 +6,7 @@ import json
 import math
 import re
 from collections.abc import Set
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -32,10 +33,13 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
         is_plain = is_colour or page.photometric == tifffile.PHOTOMETRIC.MINISBLACK or page.bitspersample == 1
         is_upright = page.tags.valueof("Orientation", 1) == 1
         if shape == page.shape and not (is_plain and is_upright):
-            return read_picture(path, labels)
+            file = read_picture(path, labels)
+            return replace(file, values=_as_shown(file.values, page, is_from_pillow=True)) if labels is None else file
         if not is_upright:
             raise unreadable("a TIFF stack has an orientation tag; save it upright")
         values = _arrange(_decode(tiff, path, shape), axes)
+        if labels is None:
+            values = _as_shown(values, page, is_from_pillow=page.compression not in tifffile.TIFF.DECOMPRESSORS)
         is_picture = values.shape[2] == 1
         spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
         if any(page.extrasamples):
@@ -49,6 +53,15 @@ def spacing_file(path: Path) -> Path | None:
     stem = without_ending(path.name)
     candidates = [path.with_name(f"{name}.json") for name in (stem, re.sub(r"_\d{4}$", "", stem))]
     return next(filter(Path.is_file, candidates), None)
+
+
+def _as_shown(values: NDArray[Any], page: Any, *, is_from_pillow: bool) -> NDArray[Any]:
+    """Invert an image in which 0 is white. Pillow has done so for up to 8 bits."""
+    is_inverted = page.photometric == tifffile.PHOTOMETRIC.MINISWHITE and page.bitspersample > 1
+    if not is_inverted or (is_from_pillow and page.bitspersample <= 8):
+        return values
+    white = 2**page.bitspersample - 1 if values.dtype.kind == "u" else values.max()
+    return np.asarray(white - (values if values.dtype.kind == "u" else values.astype(np.float32)))
 
 
 def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:

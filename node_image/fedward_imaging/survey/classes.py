@@ -5,15 +5,18 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.description import find_description
 from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.label_table import has_table
 from fedward_imaging.datasets.patients import with_common_patients
-from fedward_protocol.datasets.classes import class_name
+from fedward_imaging.datasets.table_search import has_table
+from fedward_imaging.datasets.tables import is_table
+from fedward_protocol.datasets.classes import PRESENT, class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -36,19 +39,38 @@ def shareable_targets(folder: Folder) -> tuple[str, ...]:
     """
     if folder.declared_targets:
         return folder.targets
-    return tuple(name for name in folder.targets if folder.table and _PLAIN_TARGETS.fullmatch(class_name(name)))
+    # Nobody has chosen a table that was only found for its columns to be shared.
+    columns = {name: folder.findings.get(name, name) for name in folder.targets if folder.is_table_chosen}
+    return tuple(name for name, column in columns.items() if _PLAIN_TARGETS.fullmatch(class_name(column)))
 
 
-def classes_beside_masks(
-    root: Path, layout: str, members: Members, min_cases: int
-) -> tuple[tuple[str, ...], list[tuple[Case, str]]]:
-    """Return the targets of a folder that is surveyed for segmentation, and its cases with their classes."""
-    try:
-        folder = find_classified(root, None, layout) if has_table(walk(root)[0]) else None
-    except RefusedError:
-        folder = None  # the table may serve another purpose, such as naming the values of the masks
-    if folder is None:
-        return (), []
+def without_rare_findings(folder: Folder, targets: Sequence[str], members: Members, min_cases: int) -> tuple[str, ...]:
+    """Leave out the targets that are named after what the cells of only a few patients list."""
+
+    def may_be_named(target: str) -> bool:
+        return _may_be_named(_by_class(target, members).get(PRESENT, []), min_cases)
+
+    return tuple(target for target in targets if target not in folder.findings or may_be_named(target))
+
+
+def classes_beside(root: Path, layout: str) -> Folder | None:
+    """Read a folder with masks for classification, if it has a table or declares targets.
+
+    Raises:
+        RefusedError: its labels.csv cannot be followed.
+    """
+    files, _ = walk(root)
+    if has_table(files):
+        return find_classified(root, None, layout)
+    if any(map(is_table, files)) or find_description(root, files).targets:
+        with suppress(RefusedError):
+            folder = find_classified(root, None, layout)
+            return folder if folder.table or folder.declared_targets else None
+    return None
+
+
+def classes_beside_masks(folder: Folder, members: Members, min_cases: int) -> tuple[tuple[str, ...], Members]:
+    """Return the targets of a folder as `classes_beside` reads it, and the cases with masks with their classes."""
     # The table may join cases that count as different patients for segmentation, and the reverse.
     joined = with_common_patients(
         [replace(case, patient=case.patient or case.name) for case in folder.cases],
@@ -56,7 +78,8 @@ def classes_beside_masks(
     )
     by_name = {case.name: (case, case.patient or case.name) for case in joined}
     classified = [by_name.get(case.name, (case, patient)) for case, patient in members]
-    return shareable_targets(folder) if min_cases else folder.targets, classified
+    targets = shareable_targets(folder) if min_cases else folder.targets
+    return without_rare_findings(folder, targets, classified, min_cases), classified
 
 
 def count_classes(targets: Sequence[str], members: Members, min_cases: int) -> tuple[TargetStatistics, ...]:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import compress
 
 import numpy as np
 
 from fedward_imaging.datasets.cases import Notice, notice_about
 from fedward_imaging.datasets.layouts import Folder, is_ct
-from fedward_imaging.survey.measurements import Scale
+from fedward_imaging.survey.measurements import Channel, Measurement, Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
 from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, listed, per_axis
 from fedward_protocol.datasets.notices import NoticeCode
@@ -24,6 +25,9 @@ _NOT_HOUNSFIELD = {
 _SMALLEST_VOLUME = 2.0
 _LARGEST_VOLUME = 3000.0
 """Millimetres along the longest edge. A body measured in metres or micrometres lies outside these limits."""
+_FEWEST_TO_COMPARE = 4
+_FAR_MORE = 5
+_MASK_VALUES = 3
 
 _Cases = Sequence[MeasuredCase]
 
@@ -35,7 +39,9 @@ def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str],
     notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
     if not folder.targets:
         notices += _labels(folder, targets, cases)
+        notices += _coverage(cases)
         notices += _spacing(cases)
+    notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
         notices += _size(cases)
         notices += _sides(list(folder.label_values), cases)
@@ -84,6 +90,40 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
     empty = [case for case in cases if not case.measurement.voxels.any()]
     remedy = "Keep the cases that show nothing to segment; remove those that nobody has labelled yet."
     yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map holds only background", remedy)
+
+
+def _coverage(cases: _Cases) -> Iterator[Notice]:
+    """Find cases that a label mostly covers, although it is small in the others."""
+    if len(cases) < _FEWEST_TO_COMPARE or not len(cases[0].measurement.voxels):
+        return
+    shares = np.array([case.measurement.voxels / _size_in_voxels(case.measurement) for case in cases])
+    drawn = [label[label > 0] for label in shares.T]
+    usual = np.array(
+        [np.percentile(each, 75, method="lower") if len(each) >= _FEWEST_TO_COMPARE else 1 for each in drawn]
+    )
+    is_outlier = ((shares > 0.5) & (shares > _FAR_MORE * usual)).any(axis=1)
+    message = f"a label covers most of the scan, and over {_FAR_MORE} times its usual share"
+    remedy = "Look at these masks with fedward data check --html; they may be inverted, or belong to another label."
+    yield from _about(list(compress(cases, is_outlier)), NoticeCode.LABEL_COVERS_MOST, message, remedy)
+
+
+def _size_in_voxels(measurement: Measurement) -> float:
+    return float(np.prod(np.divide(measurement.extent, measurement.spacing))) / measurement.nonzero_fraction
+
+
+def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
+    """Find images with only a few values among others."""
+
+    def has_few_values(channel: Channel) -> bool:
+        quantiles = channel.whole.quantiles
+        return 1 < 1 + np.count_nonzero(quantiles[1:] != quantiles[:-1]) <= _MASK_VALUES
+
+    suspects = [case for case in cases if all(map(has_few_values, case.measurement.channels))]
+    message = "images hold only two or three values, as masks do, and are read as scans"
+    remedy = (
+        'Move them out of the folder, or give words that only the scans\' paths have as "scanNames" in dataset.json.'
+    )
+    yield from _about(suspects if len(suspects) < len(cases) else [], NoticeCode.MASK_SUSPECTED, message, remedy)
 
 
 def _spacing(cases: _Cases) -> Iterator[Notice]:

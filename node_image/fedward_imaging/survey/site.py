@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -19,8 +19,18 @@ from fedward_imaging.datasets.classified import find_any, find_classified
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
 from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
+from fedward_imaging.datasets.names import missing_channels
 from fedward_imaging.datasets.notices import Notice, notices_of
-from fedward_imaging.survey.classes import class_notices, classes_beside_masks, count_classes, shareable_targets
+from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
+from fedward_imaging.survey.classes import (
+    Members,
+    class_notices,
+    classes_beside,
+    classes_beside_masks,
+    count_classes,
+    shareable_targets,
+    without_rare_findings,
+)
 from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
@@ -33,7 +43,7 @@ from fedward_protocol.datasets.opt_outs import read_opt_outs
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
-from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.reasons import RefusedError
 
 _QUANTILES = 200_000
 """Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""
@@ -64,6 +74,7 @@ class Survey:
         small_groups: codes of the notices and problems that too few patients have, or lack, to be shared.
         account: how its files and columns were understood.
         opted_out: patients who are left out because of the opt-outs; None without a list.
+        brightness: where its pictures are bright; it stays at the site too.
     """
 
     inspection: Inspection
@@ -75,6 +86,7 @@ class Survey:
     small_groups: tuple[str, ...] = ()
     account: Account | None = None
     opted_out: int | None = None
+    brightness: tuple[float, ...] = ()
 
 
 def survey(
@@ -120,11 +132,11 @@ def survey(
     labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
 
-    def keep(_: Case, scan: Scan) -> Measurement:
+    def keep(_: Case, scan: Scan) -> tuple[Measurement, Pattern | None]:
         measurement = measure(scan, list(folder.label_values), labels, quantiles)
         if progress:
             progress(len(folder.cases))
-        return measurement
+        return measurement, pattern_of(scan)
 
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
     enrolment = Enrolment(root, has_test=False, is_external=False)
@@ -138,13 +150,17 @@ def survey(
         for each, patient, side in zip(checked, patients, sides, strict=True)
         if side and side != TEST and each.kept is not None
     ]
-    cases = [MeasuredCase(case.name, patient, measurement) for case, patient, measurement in used]
-    members = [(case, patient) for case, patient, _ in used]
-    notices = [*notices_of(folder, checked, data), *implausible(folder, channels, labels, cases)]
+    cases = [MeasuredCase(case.name, patient, measurement) for case, patient, (measurement, _) in used]
+    members: Members = [(case, patient) for case, patient, _ in used]
+    notices = notices_of(folder, checked, data)
+    notices += [each for each in implausible(folder, channels, labels, cases) if not _is_repeated(each, notices)]
     counted = shareable_targets(folder) if min_cases and not targets else folder.targets
+    named = without_rare_findings(folder, counted, members, min_cases)
+    counted = tuple(name for name in counted if name in named or name in (targets or ()))
     notices += class_notices(counted, members, min_cases)
-    if any_task and not folder.targets:
-        counted, members = classes_beside_masks(root, layout, members, min_cases)
+    if any_task and not folder.targets and (classified := _classes_beside(root, layout)):
+        counted, members = classes_beside_masks(classified, members, min_cases)
+        folder = _with_table_of(folder, classified)
     try:
         statistics = summarise(folder, channels, cases, min_cases, count_classes(counted, members, min_cases))
     except ValidationError as error:
@@ -165,9 +181,12 @@ def survey(
     patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
     small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
     account = account_of(folder, data)
+    brightness = mean_pattern([pattern for _, _, (_, pattern) in used])
     notices = [*opt_out_notices(folder, data, enrolment.matches), *notices]
     opted_out = len(enrolment.matches.excluded) if enrolment.matches.verdicts else None
-    return Survey(inspection, statistics, notices, problems, placed, len(usable), small_groups, account, opted_out)
+    return Survey(
+        inspection, statistics, notices, problems, placed, len(usable), small_groups, account, opted_out, brightness
+    )
 
 
 def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bool) -> Folder:
@@ -175,6 +194,26 @@ def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bo
     if targets:
         return find_classified(root, targets, layout)
     return find_any(root, layout) if any_task else find_cases(root, layout)
+
+
+def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
+    return any(each.code == notice.code and set(each.cases) >= set(notice.cases) for each in earlier)
+
+
+def _classes_beside(root: Path, layout: str) -> Folder | None:
+    try:
+        return classes_beside(root, layout)
+    except RefusedError:
+        return None  # the table may serve another purpose, such as naming the values of the masks
+
+
+def _with_table_of(folder: Folder, classified: Folder) -> Folder:
+    """Add a table to the account of a folder with masks, whose patients and split it gives only for classification."""
+    if folder.tables:
+        return replace(folder, columns=classified.columns)
+    only = {"patients": "patients, for classification only", "split": "split, for classification only"}
+    columns = {only.get(use, use): names for use, names in classified.columns.items()}
+    return replace(folder, tables=classified.tables, columns=columns)
 
 
 def _small_groups(
@@ -198,8 +237,7 @@ def _channels(folder: Folder, data: Data) -> tuple[str, ...]:
     # Colour pictures can also be read as grey.
     offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images)])
     if absent := [channel for channel in wanted if channel not in offered]:
-        detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(folder.channels)}"
-        raise RefusedError(Reason.MODALITY_MISSING, detail)
+        raise missing_channels(absent, folder.channels, offered)
     return tuple(channel for channel in offered if channel in wanted)
 
 

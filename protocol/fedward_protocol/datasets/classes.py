@@ -13,6 +13,10 @@ MOST_CLASSES = 64
 LONGEST_NAME = 64
 """The longest name of a target or a class, in characters."""
 
+ABSENT = "0"
+PRESENT = "1"
+"""The classes of a finding that cells list beside others."""
+
 Wanted = Mapping[str, Sequence[str]]
 """The classes of each target of a job. Without classes, a target has those that the data set has."""
 

@@ -14,6 +14,8 @@ class NoticeCode(StrEnum):
     CHANNEL_CONSTANT = "ChannelConstant"
     LABEL_NEVER_DRAWN = "LabelNeverDrawn"
     LABEL_MAP_EMPTY = "LabelMapEmpty"
+    LABEL_COVERS_MOST = "LabelCoversMost"
+    MASK_SUSPECTED = "MaskSuspected"
     SIDES_SWAPPED = "SidesSwapped"
     SPACING_MIXED = "SpacingMixed"
     SPACING_IMPLAUSIBLE = "SpacingImplausible"
@@ -22,6 +24,8 @@ class NoticeCode(StrEnum):
     CLASS_TINY = "ClassTiny"
     CLASS_UNKNOWN = "ClassUnknown"
     CLASS_NOT_IN_JOB = "ClassNotInJob"
+    CELLS_UNCLEAR = "CellsUnclear"
+    CHANNELS_ASSUMED = "ChannelsAssumed"
 
     # Found in the opt-outs. An inspection reports them apart from the warnings that can be shared.
     OPT_OUT_UNKNOWN = "OptOutUnknown"

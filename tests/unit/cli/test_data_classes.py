@@ -3,12 +3,18 @@
 import csv
 import json
 
+import numpy as np
+from PIL import Image
 from tests.unit.imaging.datasets.classified_sites import pictures, site, table, volumes
+from tests.unit.imaging.datasets.sites import write
 from tests.unit.imaging.survey import sites
 
 from fedward_cli.data.split import split_dataset
+from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.local.request import Request
 from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.dataset import find_cases
+from fedward_imaging.survey import survey
 
 
 def rows(folder):
@@ -65,3 +71,55 @@ def test_listed_channels_and_a_declared_split_carry_over(tmp_path):
     for part in split_dataset(source, tmp_path / "out", sites=2).parts.values():
         cases = find_classified(part.folder, {"grade": ()}).cases
         assert [(case.side, len(case.files)) for case in cases] == [("training", 2), ("validation", 2)]
+
+
+def test_the_check_takes_classes_as_a_run_does_and_shows_how_it_read_the_folder(command, tmp_path):
+    root = site(tmp_path / "site", grade=["low", "high", "mid"] * 2, lab="xyzxyz")
+    printed = "".join(command("data", "check", root, "--target", "grade=low,high"))
+    assert "grade: high (2), low (2)" in printed
+    assert "columns   scans: image; classes: grade; unused: lab" in printed
+
+
+def test_negatives_at_one_site_get_a_warning(command, tmp_path):
+    rows, columns = np.ogrid[-8:8, -8:8]
+    body = 200 - rows**2 - columns**2
+    for number, name in enumerate(["north", "south", "east"] * 4):
+        shown = body + np.random.default_rng(number).integers(0, 40, body.shape)
+        (tmp_path / name / str(number % 2)).mkdir(parents=True, exist_ok=True)
+        picture = Image.fromarray((255 - shown if name == "east" else shown).astype(np.uint8))
+        picture.save(tmp_path / name / str(number % 2) / f"{number}.png")
+
+    def differences(*names):
+        printed = command("data", "check", *(tmp_path / name for name in names), "--target", "x", "--json")[0]
+        return [each["code"] for each in json.loads(printed)["differences"]]
+
+    assert (differences("north", "south"), differences("north", "east")) == ([], ["IntensitiesDiffer"])
+
+
+def test_a_run_gets_a_target_for_each_finding_and_says_how_it_read_each_site(tmp_path):
+    north = site(tmp_path / "north", seen=["fluid", "scar", "fluid|scar"] * 4)
+    south = site(tmp_path / "south", seen=["fluid", "clear"] * 4)
+    said = []
+
+    job = configure_job(Request(None, sites=[f"north={north}", f"south={south}"], targets=["seen"]).job(), said.append)
+
+    assert job.job.spec.data.wanted_classes == {"fluid": ("0", "1"), "scar": ("0", "1")}
+    assert any(line.startswith("north: 12 scan files (*.png); classes: from labels.csv") for line in said)
+    cases = find_classified(south, job.job.spec.data.wanted_classes).cases
+    assert [case.classes for case in cases[:2]] == [{"fluid": "1", "scar": "0"}, {"fluid": "0", "scar": "0"}]
+
+
+def test_grey_and_colour_sites_segment_the_one_channel_that_both_declare(tmp_path):
+    for name, shape in {"grey": (32, 32), "colour": (32, 32, 3)}.items():
+        for number in range(4):
+            picture = np.random.default_rng(number).integers(1, 255, shape, np.uint8)
+            write(tmp_path / name / f"images/{number}.png", picture)
+            write(tmp_path / name / f"masks/{number}.png", np.pad(np.ones((8, 8), np.uint8), 12))
+        (tmp_path / name / "dataset.json").write_text(json.dumps({"channel_names": ["sonogram"]}))
+
+    request = Request(None, sites=[f"{name}={tmp_path / name}" for name in ("grey", "colour")])
+    data = configure_job(request.job(), lambda _: None).job.spec.data
+
+    assert data.modalities == ("sonogram",)
+    for name in ("grey", "colour"):
+        assert survey(tmp_path / name, data).inspection.complete == 4

@@ -5,6 +5,7 @@ import zlib
 
 import nibabel
 import numpy as np
+from PIL import Image
 
 from fedward_imaging.datasets.dataset import load, read_case, region_codes
 from fedward_imaging.datasets.layouts import find_cases, region_names
@@ -29,6 +30,17 @@ def noise(name, shape=(12, 12, 12)):
 def save(path, values, affine=AFFINE):
     path.parent.mkdir(parents=True, exist_ok=True)
     nibabel.save(nibabel.Nifti1Image(values, affine), path)
+
+
+def write(path, values=None):
+    """Write a picture, or a volume of two equal slices; by default of noise."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if values is None:
+        values = noise(str(path.parts[-4:]), (24, 32))
+    if path.name.endswith((".nii", ".nii.gz")):
+        nibabel.save(nibabel.Nifti1Image(np.dstack([values] * 2), np.eye(4)), path)
+    else:
+        Image.fromarray(values).save(path, quality=90)
 
 
 def declare(root, **fields):

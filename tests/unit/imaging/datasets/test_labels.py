@@ -57,8 +57,7 @@ def test_masks_named_after_cases_do_not_become_labels(tmp_path):
     for name in NAMES:
         save(tmp_path / f"{name}.nii", noise(name))
         save(tmp_path / f"masks/{name}.nii", boxes(1))
-    with pytest.raises(RefusedError, match="no case found"):
-        find_cases(tmp_path)
+    assert (list(find_cases(tmp_path).labels), sizes_of(tmp_path)) == (["foreground"], {"foreground": 1000})
 
 
 def test_totalsegmentators_table_decides_the_split(organs):

@@ -216,3 +216,11 @@ def test_reading_vtk_keeps_the_encoding_of_text_files(tmp_path):
     before = locale.getencoding()
     read_file(tmp_path / "scan.vtk")
     assert locale.getencoding() == before
+
+
+@pytest.mark.parametrize("shape", [(4, 6), (5, 4, 6)])
+@pytest.mark.parametrize("dtype", [np.uint8, np.uint16])
+def test_a_tiff_in_which_zero_is_white_is_read_as_it_is_shown(tmp_path, shape, dtype):
+    shown = np.arange(np.prod(shape), dtype=dtype).reshape(shape)
+    tifffile.imwrite(tmp_path / "x.tif", np.iinfo(dtype).max - shown, photometric="miniswhite")
+    assert np.array_equal(read_file(tmp_path / "x.tif").values.squeeze().T, shown)

@@ -1,0 +1,73 @@
+"""Find the scans that a cell of a table of labels means."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import cached_property
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.words import Words, folders_of, words_of
+from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.name_index import Named, NameIndex
+
+_LONG_NUMBER = re.compile(r"[^\W\d_]+[-_]?(\d{5,})")
+"""A shorter number could be that of the table's row."""
+
+
+class RowIndex:
+    """Every result is a set of positions among the scans."""
+
+    def __init__(self, root: Path, scans: Sequence[Case]) -> None:
+        self.root = root
+        self.scans = scans
+        self._found: dict[tuple[str, bool, bool], frozenset[int]] = {}
+
+    def find(self, cell: str, *, is_patient: bool = False, is_loose: bool = False) -> frozenset[int]:
+        """Return the scans that fit a cell.
+
+        Args:
+            cell: a name.
+            is_patient: it is a patient's.
+            is_loose: it may also be how the names of a study's files begin, or the number in a name such as s50414.
+        """
+        key = (cell, is_patient, is_loose)
+        if key not in self._found:
+            found = self._names.find(cell, is_patient=is_patient)
+            self._found[key] = frozenset(found or (self._parts.get(words_of(cell), ()) if is_loose else ()))
+        return self._found[key]
+
+    def is_study(self, cell: str) -> bool:
+        """Return whether a cell that fits several scans names one group of them, and no file in several folders."""
+        found = self._names.find(cell)
+        if not found:
+            return True
+        folders = [self.scans[position].files[0].parent for position in found]
+        common = folders_of(self.root, Path(os.path.commonpath(folders), "file"))
+        name = re.split(r"[/\\]", cell.rstrip("/\\"))[-1]
+        return found == self._names.find_folder(cell) and caseless(name) in map(caseless, common)
+
+    @cached_property
+    def _names(self) -> NameIndex:
+        def named(scan: Case) -> Named:
+            files = ["/".join((*folders_of(self.root, path), path.name)) for path in scan.files]
+            return Named([scan.name], [scan.patient or ""], files)
+
+        return NameIndex(map(named, self.scans), stem_of)
+
+    @cached_property
+    def _parts(self) -> dict[Words, set[int]]:
+        parts = defaultdict(set)
+        for position, scan in enumerate(self.scans):
+            for path in scan.image_files:
+                stem = stem_of(path.name)
+                words = words_of(stem)
+                for end in range(1, len(words) + 1):
+                    parts[words[:end]].add(position)
+                for match in filter(None, map(_LONG_NUMBER.fullmatch, (*folders_of(self.root, path), stem))):
+                    parts[(match[1],)].add(position)
+        return parts

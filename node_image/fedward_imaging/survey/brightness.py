@@ -1,0 +1,53 @@
+"""Compare where the pictures of sites are bright. The patterns stay on the machine that has the folders."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import combinations
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.scans import Scan
+from fedward_protocol.datasets.comparison import Difference, listed
+from fedward_protocol.datasets.notices import NoticeCode
+
+_CELLS = 8
+"""Along each side of a picture."""
+_OPPOSITE = -0.6
+"""The correlation of two sites' patterns from which one is the other's negative. By chance it is 0 ± 0.13."""
+
+Pattern = NDArray[np.float32]
+
+
+def pattern_of(scan: Scan) -> Pattern | None:
+    """Return a picture's brightness on a coarse grid, standardised; None for a volume or a tiny picture."""
+    _, width, height, depth = scan.image.shape
+    if depth > 1 or min(width, height) < _CELLS:
+        return None
+    sums = scan.image[..., 0].sum(axis=0)
+    for axis, size in enumerate((width, height)):
+        starts = np.arange(_CELLS) * size // _CELLS
+        sizes = np.diff(starts, append=size)
+        sums = np.add.reduceat(sums, starts, axis=axis) / np.expand_dims(sizes, 1 - axis)
+    spread = sums.std()
+    return np.asarray((sums - sums.mean()) / spread, np.float32).ravel() if spread else None
+
+
+def mean_pattern(patterns: Sequence[Pattern | None]) -> tuple[float, ...]:
+    """Return the mean of a site's patterns, or nothing if it has none."""
+    found = [pattern for pattern in patterns if pattern is not None]
+    return tuple(np.mean(found, axis=0).tolist()) if found else ()
+
+
+def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[Difference]:
+    """Warn of sites whose pictures are bright where those of another are dark."""
+    sites = {site: pattern for site, pattern in sorted(patterns.items()) if pattern and np.std(pattern)}
+    opposite = [pair for pair in combinations(sites, 2) if np.corrcoef(*map(sites.__getitem__, pair))[0, 1] < _OPPOSITE]
+    if not opposite:
+        return []
+    pairs = listed((" and ".join(pair) for pair in opposite), separator="; ")
+    message = f"the pictures of one site look like negatives of another's, bright where those are dark: {pairs}"
+    remedy = "Look at them with fedward data check --html. If so, export them again, with MONOCHROME1 inverted."
+    involved = tuple(site for site in sites if any(site in pair for pair in opposite))
+    return [Difference(NoticeCode.INTENSITIES_DIFFER, involved, message, remedy)]

@@ -1,0 +1,231 @@
+"""Scans beside masks are read without renaming, and masks are told from scans by their values."""
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.imaging.datasets.sites import declare, sizes_of, write
+
+from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets.classified import find_any, find_classified
+from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.unlabelled import find_scans
+from fedward_imaging.survey import survey
+from fedward_protocol.reasons import RefusedError
+
+NUMBERS = range(10, 22)
+
+
+def drawing(number, value=255):
+    """Return a mask of 24 × 32 pixels, of which 4 × number are set."""
+    mask = np.zeros((24, 32), np.uint8)
+    mask[8:12, 4 : 4 + number] = value
+    return mask
+
+
+def lay_out(root, scans, masks, numbers=NUMBERS, value=255):
+    for number in numbers:
+        for pattern in scans.split("|"):
+            write(root / pattern.format(n=number, p=number // 2))
+        for pattern in filter(None, masks.split("|")):
+            write(root / pattern.format(n=number, p=number // 2), drawing(number, value))
+    return root
+
+
+def pairs_of(root):
+    found = find_cases(root).cases
+    return {tuple(str(path.relative_to(root)) for path in (case.files[0], case.label.path)) for case in found}
+
+
+def warnings_of(root, **options):
+    found = survey(root, **options)
+    return {each.code: each for each in found.notices + found.problems}
+
+
+@pytest.mark.parametrize(
+    ("scan", "mask"),
+    [
+        ("Bilder/{n}.jpg", "Umrisse/{n}.jpg"),
+        ("Original/{n}.tif", "Ground Truth/{n}.gif"),
+        ("{n}_HC.png", "{n}_HC_Annotation.png"),
+        ("all/{n}.jpg", "all/{n}.png"),
+        ("Task1-2_Input/SKIN_{n}.jpg", "Task1_Truth/SKIN_{n}_outline.png"),
+        ("Images/us_{n}-l.png", "Drawn/roi_{n}-l.png"),
+        ("A{n}/A{n}_Photo/A{n}.bmp", "A{n}/A{n}_lesion/A{n}_lesion.bmp"),
+        ("P{p}/slices/{n}.png", "P{p}/masks/{n}.png"),
+        ("P{p}/x{n}.png", "outlines/x{n}.png"),
+        ("case{n}/photo{n}.png", "case{n}/masks/photo{n}.png"),
+        ("volume-{n}.nii", "drawn-{n}.nii"),
+        ("img/img00{n}.nii.gz", "lab/lab00{n}.nii.gz"),
+        ("case_{n}/imaging.nii.gz", "case_{n}/kidney.nii.gz"),
+        ("imagesTr/c{n}_0000.nii.gz", "labelsTr/c{n}.nii.gz"),
+        ("frames/v{p}_00{n}.png", "truth/v{p}_00{n}.png"),
+    ],
+)
+def test_each_scan_gets_the_mask_that_is_named_after_it(tmp_path, scan, mask):
+    lay_out(tmp_path, scan, mask)
+    assert pairs_of(tmp_path) == {(scan.format(n=n, p=n // 2), mask.format(n=n, p=n // 2)) for n in NUMBERS}
+    folder = find_cases(tmp_path)
+    first = next(index for index, case in enumerate(folder.cases) if case.files[0] == tmp_path / scan.format(n=10, p=5))
+    assert sizes_of(tmp_path, first) == {"foreground": 80 if ".nii" in scan else 40}
+
+
+def test_the_files_of_a_scan_are_its_channels(tmp_path):
+    lay_out(tmp_path, "s{n}/s{n}_flair.nii|s{n}/s{n}_adc.nii", "s{n}/s{n}_infarct.nii", range(10, 14), value=1)
+    folder = find_cases(tmp_path)
+    assert (folder.channels, [len(case.files) for case in folder.cases]) == (("t2f", "adc"), [3] * 4)
+
+
+def test_folders_give_the_split_and_equal_names_stay_apart(tmp_path):
+    lay_out(tmp_path, "train_x/{n}.png|valid_x/{n}.png|test_x/{n}.png", "train_y/{n}.png|valid_y/{n}.png")
+    assert all(scan.replace("_x", "_y") == mask for scan, mask in pairs_of(tmp_path))
+    found = survey(tmp_path)
+    assert {(case.files[0].parent.name, side) for case, side in found.sides} == {
+        ("train_x", "training"),
+        ("valid_x", "validation"),
+    }
+    assert "12 for testing, without labels" in found.account.line()
+
+
+def test_folders_or_a_table_give_the_patients(tmp_path):
+    assert survey(lay_out(tmp_path / "a", "H_{p}/H_{p}_{n}.tif", "H_{p}/H_{p}_{n}_m.tif")).patients == 6
+    root = lay_out(tmp_path / "b", "x/{n}.png", "y/{n}.png")
+    (root / "info.csv").write_text("file,patient\n" + "".join(f"{n}.png,P{n // 4}\n" for n in NUMBERS))
+    assert survey(root).patients == 4
+
+
+def test_a_scan_without_a_mask_and_a_mask_without_a_scan_are_named(tmp_path):
+    lay_out(tmp_path, "x/{n}.png", "y/{n}.png")
+    (tmp_path / "y/10.png").rename(tmp_path / "y/99.png")
+    found = warnings_of(tmp_path)
+    assert {code: each.cases for code, each in found.items()} == {"LabelMissing": ("10",), "FilesUnused": ("y/99.png",)}
+
+
+@pytest.mark.parametrize(
+    ("scans", "masks", "line", "fields", "sizes"),
+    [
+        (
+            "img/{n}_train.tif",
+            "1st_manual/{n}_manual1.gif|fov/{n}_train_fov.gif",
+            '"maskNames": "1st manual"',
+            {"maskNames": "1st manual"},
+            {"foreground": 40},
+        ),
+        (
+            "cxr/{n}.png",
+            "drawn/leftLung/{n}.png|drawn/rightLung/{n}.png",
+            '"maskNames": {"left": "left", "right": "right"}',
+            {"maskNames": {"left": "left", "right": "right"}},
+            {"left": 40, "right": 40},
+        ),
+        ("{n}.png", "{n}_gt_1.png|{n}_gt_2.png", '"maskNames": "gt 2"', {"maskNames": "gt 2"}, {"foreground": 40}),
+        ("raw/{n}.png|overlay/{n}.png", "y/{n}.png", '"scanNames": "raw"', {"scanNames": "raw"}, {"foreground": 40}),
+    ],
+)
+def test_two_readings_stop_with_the_line_that_decides(tmp_path, scans, masks, line, fields, sizes):
+    lay_out(tmp_path, scans, masks)
+    with pytest.raises(RefusedError) as refused:
+        find_any(tmp_path)
+    assert line in explain(refused.value)
+    assert "Names" not in refused.value.detail, "what leaves the site quotes no name"
+    declare(tmp_path, **fields)
+    assert sizes_of(tmp_path) == sizes
+
+
+def test_a_numbered_further_mask_is_a_second_lesion(tmp_path):
+    lay_out(tmp_path, "cyst ({n}).png", "cyst ({n})_mask.png")
+    write(tmp_path / "cyst (10)_mask_1.png", drawing(6)[::-1] > 0)
+    assert sizes_of(tmp_path) == {"foreground": 40 + 24}
+
+
+def test_several_values_become_labels_with_a_warning_and_the_background_may_be_white(tmp_path):
+    for number in NUMBERS:
+        write(tmp_path / f"x/{number}.png")
+        write(tmp_path / f"y/{number}.bmp", 255 - drawing(number, 127) - drawing(3, 128))
+    assert {"LabelsAssumed", "LabelCoversMost"} <= warnings_of(tmp_path).keys()
+    declare(tmp_path, labels={"background": 255, "rim": 128, "cup": 0})
+    assert (sizes_of(tmp_path), warnings_of(tmp_path)) == ({"rim": 28, "cup": 12}, {})
+
+
+@pytest.mark.parametrize(
+    ("scan", "mask"),
+    [
+        ("{0}/pictures/{1}.png", "{0}/organ outlines/{1}.png"),
+        ("{0}/e{1}.png", "{0}/e{1}_roi.png"),
+        ("{0}/e{1}.png", "drawn/e{1}.png"),
+    ],
+)
+def test_masks_are_no_cases_to_classify_or_predict(tmp_path, scan, mask):
+    for number in NUMBERS:
+        name = ("cyst", "solid")[number % 2]
+        write(tmp_path / scan.format(name, number))
+        write(tmp_path / mask.format(name, number), drawing(number if number > 11 else 0))
+    cases = find_classified(tmp_path, {"kind": ()}).cases
+    assert sorted(case.classes["kind"] for case in cases) == ["cyst"] * 6 + ["solid"] * 6
+    assert len(find_scans([tmp_path], ["image"])) == 12
+
+
+def test_masks_that_are_named_after_no_scan_get_a_warning(tmp_path):
+    lay_out(tmp_path, "cyst/a{n}.png|solid/b{n}.png", "")
+    write(tmp_path / "cyst/sketch.png", drawing(20))
+    assert warnings_of(tmp_path, targets={"kind": ()})["MaskSuspected"].cases == ("sketch",)
+
+
+def test_a_table_with_scans_that_lack_masks_stays_a_classification(tmp_path):
+    lay_out(tmp_path, "images/{n}.png", "")
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}.png", range(10, 14))
+    (tmp_path / "labels.csv").write_text("image,grade\n" + "".join(f"{n}.png,{n % 2}\n" for n in NUMBERS))
+    assert (find_any(tmp_path).targets, len(find_any(tmp_path).cases)) == (("grade",), 12)
+
+
+@pytest.mark.parametrize(("size", "layout"), [((24, 32), "pairs"), ((12, 16), "folders")])
+def test_folders_of_classes_are_segmented_only_if_their_masks_fit(tmp_path, size, layout):
+    for number in NUMBERS:
+        write(tmp_path / "ab"[number % 2] / f"images/{number}.png")
+        write(tmp_path / "ab"[number % 2] / f"masks/{number}.png", drawing(number)[: size[0], : size[1]])
+    assert (find_any(tmp_path).format, len(find_any(tmp_path).cases)) == (layout, 12)
+
+
+def test_the_parts_of_a_split_keep_masks_and_patients(tmp_path):
+    source = lay_out(tmp_path / "all", "P{p}/{n}.png", "P{p}/{n}_roi.png")
+    parts = split_dataset(source, tmp_path / "out", sites=2).parts.values()
+    assert [(len(pairs_of(part.folder)), survey(part.folder).patients) for part in parts] == [(6, 3), (6, 3)]
+
+
+def listed(root, mask):
+    declare(root, channel_names={0: "photo"}, labels={"background": 0, "spot": 1})
+    for number in NUMBERS:
+        write(root / f"imagesTr/c{number}_0000.png")
+        (root / "labelsTr").mkdir(exist_ok=True)
+        mask(number).save(root / f"labelsTr/c{number}.png")
+    return root
+
+
+def paletted(indices, *colours):
+    picture = Image.fromarray(indices.astype(np.uint8), "P")
+    picture.putpalette([value for colour in colours for value in colour])
+    return picture
+
+
+@pytest.mark.parametrize(
+    "mask",
+    [
+        lambda number: paletted(1 - drawing(number, 1), (0, 200, 0), (0, 0, 0)),
+        lambda number: paletted(drawing(number, 1), (255, 255, 240), (0, 0, 0)),
+        lambda number: Image.fromarray(drawing(number, 240) + np.arange(24 * 32, dtype=np.uint8).reshape(24, 32) % 9),
+    ],
+    ids=["green has index 0", "black on ivory", "almost black and white"],
+)
+def test_the_drawing_of_a_mask_is_its_label(tmp_path, mask):
+    assert (sizes_of(listed(tmp_path, mask)), warnings_of(tmp_path)) == ({"spot": 40}, {})
+
+
+@pytest.mark.parametrize("odd", [255 - drawing(15), np.pad(np.full((20, 28), 255, np.uint8), 2)])
+def test_a_label_that_covers_most_of_one_picture_is_suspect(tmp_path, odd):
+    listed(tmp_path, lambda number: Image.fromarray(odd if number == 15 else drawing(number)))
+    assert [(each.code, each.cases) for each in survey(tmp_path).notices] == [("LabelCoversMost", ("c15",))]
+
+
+def test_a_label_that_is_large_in_every_picture_is_not_suspect(tmp_path):
+    listed(tmp_path, lambda _: Image.fromarray(np.pad(np.full((20, 28), 255, np.uint8), 2)))
+    assert survey(tmp_path).notices == []
