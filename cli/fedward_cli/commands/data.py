@@ -56,7 +56,7 @@ def import_dicom(
     ca_file: Annotated[Path | None, typer.Option(metavar="FILE", help="For a PACS: its CA certificate.")] = None,
     retries: Annotated[int, typer.Option(min=0, max=100, help="For a PACS: retries of each request.")] = 5,
     labels: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="A CSV table of classes by patient ID or accession number.")
+        Path | None, typer.Option(metavar="FILE", help="A table of classes by patient ID or accession number.")
     ] = None,
     targets: Annotated[
         list[str] | None,

@@ -27,7 +27,7 @@ def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> d
     """Return the positions of the scans that fit each mask. Masks that fit none are left out."""
     scan_names = [path_words(root, path) for path in scans]
     mask_names = {path: path_words(root, path) for path in masks}
-    partners = {}
+    partners: dict[Path, list[int]] = {}
     for members in _sets(mask_names, _vocabulary(folders + stem for folders, stem in scan_names)):
         found = _match(scan_names, [mask_names[path] for path in members])
         partners |= {path: positions for path, positions in zip(members, found, strict=True) if positions}

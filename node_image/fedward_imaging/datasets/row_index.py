@@ -38,7 +38,7 @@ class RowIndex:
         key = (cell, is_patient, is_loose)
         if key not in self._found:
             found = self._names.find(cell, is_patient=is_patient)
-            self._found[key] = frozenset(found or (self._parts.get(words_of(cell), ()) if is_loose else ()))
+            self._found[key] = frozenset(found or (self._parts.get(words_of(cell), set()) if is_loose else set()))
         return self._found[key]
 
     def is_study(self, cell: str) -> bool:

@@ -15,6 +15,8 @@ PICTURES = (".png", *TIFF, ".bmp", ".gif", *JPEG)
 ENDINGS = (*NIBABEL, *NRRD, *ITK, *PICTURES)
 """In the order of preference among files that differ only in their ending."""
 
+_ENDING = re.compile(rf"({'|'.join(map(re.escape, ENDINGS))})\Z")
+_LONGEST_ENDING = max(map(len, ENDINGS))
 _UNREAD = re.compile(r"\.(webp|avif|hei[cf]|jxl|j(p2|2k|px|fif|pe)|p[bgpn]m|tga|svs|ndpi|dcm|ima|np[yz]|h5|mat)$")
 
 
@@ -25,8 +27,8 @@ def is_unread_image(name: str) -> bool:
 
 def ending_of(name: str) -> str:
     """Return the ending of an image file's name in lower case, or "" for any other file."""
-    name = name.lower()
-    return next((ending for ending in ENDINGS if name.endswith(ending)), "")
+    match = _ENDING.search(name[-_LONGEST_ENDING:].lower())
+    return match[0] if match else ""
 
 
 def without_ending(name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -58,13 +59,19 @@ class Grid:
         return np.asarray(_orientations.apply_orientation(values, back))
 
     def _orientation(self) -> NDArray[np.float64]:
-        orientation: NDArray[np.float64] = _orientations.io_orientation(self.affine)
+        orientation = _closest_axes(np.asarray(self.affine, np.float64).tobytes()).copy()
         if self.shape.count(1) == 1:
             targets = orientation[:, 0]
             normal = self.shape.index(1)
             targets[targets > targets[normal]] -= 1
             targets[normal] = 2
         return orientation
+
+
+@lru_cache(maxsize=64)
+def _closest_axes(affine: bytes) -> NDArray[np.float64]:
+    """Finding them takes longer than reading a small picture, and all pictures have one affine."""
+    return np.asarray(_orientations.io_orientation(np.frombuffer(affine).reshape(4, 4)))
 
 
 def turn_like(values: NDArray[Any], affine: Affine, target: Affine) -> tuple[NDArray[Any], Affine]:

@@ -43,7 +43,11 @@ def mean_pattern(patterns: Sequence[Pattern | None]) -> tuple[float, ...]:
 def compare_patterns(patterns: Mapping[str, Sequence[float]]) -> list[Difference]:
     """Warn of sites whose pictures are bright where those of another are dark."""
     sites = {site: pattern for site, pattern in sorted(patterns.items()) if pattern and np.std(pattern)}
-    opposite = [pair for pair in combinations(sites, 2) if np.corrcoef(*map(sites.__getitem__, pair))[0, 1] < _OPPOSITE]
+    opposite = [
+        (first, second)
+        for first, second in combinations(sites, 2)
+        if np.corrcoef(sites[first], sites[second])[0, 1] < _OPPOSITE
+    ]
     if not opposite:
         return []
     pairs = listed((" and ".join(pair) for pair in opposite), separator="; ")
