@@ -27,6 +27,8 @@ _LARGEST_VOLUME = 3000.0
 """Millimetres along the longest edge. A body measured in metres or micrometres lies outside these limits."""
 _FEWEST_TO_COMPARE = 4
 _FAR_MORE = 5
+_MOST = 2 / 3
+"""Of a scan. A large lesion can fill over half of an ultrasound picture, at ten times the median."""
 _MASK_VALUES = 3
 
 _Cases = Sequence[MeasuredCase]
@@ -101,7 +103,7 @@ def _coverage(cases: _Cases) -> Iterator[Notice]:
     usual = np.array(
         [np.percentile(each, 75, method="lower") if len(each) >= _FEWEST_TO_COMPARE else 1 for each in drawn]
     )
-    is_outlier = ((shares > 0.5) & (shares > _FAR_MORE * usual)).any(axis=1)
+    is_outlier = ((shares > _MOST) & (shares > _FAR_MORE * usual)).any(axis=1)
     message = f"a label covers most of the scan, and over {_FAR_MORE} times its usual share"
     remedy = "Look at these masks with fedward data check --html; they may be inverted, or belong to another label."
     yield from _about(list(compress(cases, is_outlier)), NoticeCode.LABEL_COVERS_MOST, message, remedy)
