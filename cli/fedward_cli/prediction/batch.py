@@ -17,7 +17,8 @@ from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
-from fedward_imaging.datasets.account import Account, Role, Unused, account_of_inputs
+from fedward_imaging.datasets.account import Account, Role, account_of_inputs
+from fedward_imaging.datasets.cases import Unused
 from fedward_imaging.datasets.layouts import Case, wanted_channels
 from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
 from fedward_imaging.dicom.results import Algorithm

@@ -103,7 +103,7 @@ def _coverage(cases: _Cases) -> Iterator[Notice]:
     usual = np.array(
         [np.percentile(each, 75, method="lower") if len(each) >= _FEWEST_TO_COMPARE else 1 for each in drawn]
     )
-    is_outlier = ((shares > _MOST) & (shares > _FAR_MORE * usual)).any(axis=1)
+    is_outlier = [row.any() for row in (shares > _MOST) & (shares > _FAR_MORE * usual)]
     message = f"a label covers most of the scan, and over {_FAR_MORE} times its usual share"
     remedy = "Look at these masks with fedward data check --html; they may be inverted, or belong to another label."
     yield from _about(list(compress(cases, is_outlier)), NoticeCode.LABEL_COVERS_MOST, message, remedy)
@@ -118,7 +118,7 @@ def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
 
     def has_few_values(channel: Channel) -> bool:
         quantiles = channel.whole.quantiles
-        return 1 < 1 + np.count_nonzero(quantiles[1:] != quantiles[:-1]) <= _MASK_VALUES
+        return 0 < int(np.count_nonzero(quantiles[1:] != quantiles[:-1])) < _MASK_VALUES
 
     suspects = [case for case in cases if all(map(has_few_values, case.measurement.channels))]
     message = "images hold only two or three values, as masks do, and are read as scans"
