@@ -91,14 +91,15 @@ def inherit(
     known = list(sites)
     has_same_axes = _has_axes_of(draft, plan, known)
     _inherit_channels(draft, plan, known)
+    has_same_regions = False
     if plan.data.targets:
         inherit_targets(draft, plan.data.targets)
         _inherit_head(draft, plan)
         if _only_evaluates(draft) and not has_sites_of_0_3:
             _inherit_thresholds(draft, earlier)
     else:
-        _inherit_regions(draft, plan, known)
-    _inherit_network(draft, plan, has_same_axes=has_same_axes)
+        has_same_regions = _inherit_regions(draft, plan, known)
+    _inherit_network(draft, plan, has_same_axes=has_same_axes, has_same_regions=has_same_regions)
     if has_same_axes:
         _inherit_geometry(draft, plan)
     if _only_evaluates(draft):
@@ -155,6 +156,8 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
     if own["model.network.name"] == theirs["model.network.name"]:
         own |= _arguments(plan, earlier.plan)
         theirs |= _arguments(earlier.plan, plan)
+    if not only_evaluates:  # the weights are the same without it
+        own.pop("model.network.args.mirror_axis", None)
     warnings = [
         f"{field} is {_shown(value)}, but model.initial has {_shown(theirs[field])}, so {effect}"
         for field, value in own.items()
@@ -214,7 +217,8 @@ def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) 
         _inherit_field(draft, "training.normalization", [scaling[name] for name in channels])
 
 
-def _inherit_regions(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
+def _inherit_regions(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bool:
+    """Return whether the job has the regions of the earlier one."""
     regions = earlier.data.regions
     are_brats = [site.format.startswith("brats") for site in sites]
     if regions is None:
@@ -223,7 +227,7 @@ def _inherit_regions(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -
         fits = all(declares_labels(site, regions) for site in sites) if sites else not _names_brats(draft)
     if draft.get("data.regions") is None:
         if not (fits or _only_evaluates(draft)):
-            return
+            return False
         _inherit_field(draft, "data.regions", regions)
         if regions is None and not all(are_brats):
             draft.kept |= {"data.regions", "data.labelValues"}
@@ -237,9 +241,10 @@ def _inherit_regions(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -
     can_vote = not draft.has_noise and draft.get("model.trainable") is None
     if has_same_outputs and (can_vote or _only_evaluates(draft)):
         _inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
+    return has_same_outputs
 
 
-def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool) -> None:
+def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_same_regions: bool) -> None:
     network = earlier.model.network or Network()
     if draft.get("model.network.name") not in (None, network.name):
         return
@@ -247,6 +252,8 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool) -> Non
     # Left out, these follow from the job's own channels and regions.
     left_out |= set() if _only_evaluates(draft) else {"in_channels", "out_channels"}
     args = {name: value for name, value in network.args.items() if name not in left_out}
+    if not _may_mirror(draft, args.get("mirror_axis"), has_same_regions=has_same_regions):
+        args.pop("mirror_axis", None)
     given = draft.get("model.network") or {}
     whole = _as_json(network) | given | {"args": args | given.get("args", {})}
     if whole != given:
@@ -258,6 +265,14 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool) -> Non
         _inherit_field(draft, "training.mirror", earlier.training.mirror)
     if whole["args"].get("linear"):  # the encoder of such a network is frozen
         _inherit_field(draft, "model.trainable", earlier.model.trainable)
+
+
+def _may_mirror(draft: Draft, axis: object, *, has_same_regions: bool) -> bool:
+    """Return whether a job keeps predicting mirror images. Other regions may belong to one side of the body."""
+    if _only_evaluates(draft):
+        return True
+    mirror = draft.get("training.mirror")
+    return has_same_regions if mirror is None else axis in mirror
 
 
 def _inherit_geometry(draft: Draft, earlier: Plan) -> None:

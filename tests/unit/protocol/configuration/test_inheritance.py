@@ -1,7 +1,7 @@
 """What a job takes from the model that it starts from."""
 
 import pytest
-from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
+from tests.unit.protocol.configuration.factories import channel, job_spec, named, plan_for, site
 from tests.unit.protocol.configuration.test_classification import hospital
 
 from fedward_autoconfig.inheritance import EarlierModel
@@ -117,10 +117,28 @@ def test_only_a_job_that_trains_brings_weights_to_other_channels_and_labels():
     plan, warnings = planned(kidneys, earlier)
 
     assert (plan.data.modalities, list(plan.data.regions)) == (("mri",), ["kidney"])
-    assert (plan.model.network, plan.training.largest_component) == (earlier.plan.model.network, None)
+    unmirrored = earlier.plan.model.network.model_copy(update={"args": {"slice_axis": 2}})
+    assert (plan.model.network, plan.training.largest_component) == (unmirrored, None)
     assert [each.split()[0] for each in warnings] == ["data.modalities", "data.regions"]
     with pytest.raises(UnresolvableError, match="north has no channel ct"):
         planned(kidneys, earlier, rounds=SCORES)
+
+
+@pytest.mark.parametrize(
+    ("labels", "training", "is_mirrored"),
+    [
+        (("liver", "tumour"), {}, True),
+        (("left kidney", "right kidney"), {}, False),
+        (("liver", "tumour"), {"mirror": []}, False),
+    ],
+)
+def test_mirroring_is_not_carried_to_labels_that_it_would_swap(labels, training, is_mirrored):
+    earlier = EarlierModel(plan_for(OTHER_SLICES, effort="quick"))
+
+    plan, warnings = planned(site((256, 256, 20), (0.5, 0.5, 4), labels=labels), earlier, training=training)
+
+    assert (0 in plan.training.mirror, "mirror_axis" in plan.model.network.args) == (is_mirrored, is_mirrored)
+    assert not any("mirror" in each for each in warnings)
 
 
 def test_a_network_for_pictures_can_be_trained_on_slices():
