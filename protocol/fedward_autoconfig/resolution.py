@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
@@ -10,11 +11,13 @@ from fedward_autoconfig.draft import Draft, show_names
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Network, Plan
 from fedward_protocol.tasks import SEGMENTATION
 
 _LEAST_CEILING = 0.9
 """A plan warns about labels whose masks keep less."""
+_ROUNDED_TO_ONE = 0.997
+"""What a shared Dice of 1.00 stands for."""
 
 Regions = Mapping[str, Sequence[str]]
 
@@ -26,18 +29,21 @@ class Grid:
     Attributes:
         spacing: as `training.spacing`.
         size: in its place, the pixels that every picture is resized to.
+        slice_axis: of a network for slices; along it, each scan keeps its own spacing.
     """
 
     spacing: Sequence[float] | None = None
     size: Sequence[int] | None = None
+    slice_axis: int | None = None
 
     def coarsening(self, site: Statistics) -> float:
-        """Return the mean factor on the spacing of a site's two finest axes."""
+        """Return the mean factor on the spacing of a site's two finest axes, of those that are resampled."""
         resized = [length / pixels for length, pixels in zip(site.extent, self.size or (), strict=False)]
         steps = resized or self.spacing or site.spacing
         if len(steps) != len(site.spacing):  # such a job is refused for its dimensions
             return 1.0
-        finest = sorted(range(len(steps)), key=lambda axis: site.spacing[axis])[:2]
+        resampled = [axis for axis in range(len(steps)) if axis != self.slice_axis]
+        finest = sorted(resampled, key=lambda axis: site.spacing[axis])[:2]
         return sum(max(1.0, steps[axis] / site.spacing[axis]) for axis in finest) / 2
 
 
@@ -65,7 +71,8 @@ def ceilings(regions: Regions, sites: Iterable[Statistics], grid: Grid) -> dict[
 def state_ceilings(draft: Draft, pool: Pool) -> None:
     """Add each label's ceiling to the reason for the spacing or the resizing, unless nothing gets coarser."""
     resizes = draft.get("training.resize")
-    grid = Grid(size=draft.get("training.patch")) if resizes else Grid(draft.get("training.spacing"))
+    across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
+    grid = Grid(size=draft.get("training.patch")) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
     found = ceilings(draft.get("data.regions") or {}, pool.sites.values(), grid)
     if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
         text = f"the true masks keep a Dice of about {', '.join(_shown(found))}"
@@ -77,7 +84,8 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     training = plan.training
     if plan.model.built_in_task is not SEGMENTATION:
         return None
-    grid = Grid(size=training.patch) if training.resize else Grid(training.spacing)
+    across = (plan.model.network or Network()).slice_axis(len(training.patch))
+    grid = Grid(size=training.patch) if training.resize else Grid(training.spacing, slice_axis=across)
     found = ceilings(plan.data.regions or {}, sites, grid)
     low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
     if not low:
@@ -98,5 +106,5 @@ def _interpolated(kept_dice: tuple[float, ...], factor: float) -> float:
     for (finer, more), (coarser, less) in pairwise(points):
         if factor <= coarser:
             return more + (less - more) * (factor - finer) / (coarser - finer)
-    # Beyond the last measure, what remains shrinks with the area of a pixel.
-    return kept_dice[-1] * (COARSENINGS[-1] / factor) ** 2
+    # Beyond the last measure, the loss grows with the width of a pixel, as the uncertain rim of a mask does.
+    return math.pow(min(kept_dice[-1], _ROUNDED_TO_ONE), factor / COARSENINGS[-1])

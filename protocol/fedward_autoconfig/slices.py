@@ -220,7 +220,7 @@ def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float
     step = _coarsest_step(draft, pool, plane, whole)
     # A smaller gain is not worth the blur.
     if draft.is_quick and step > _NOTABLE_RATIO * finest:
-        aim = "a crop shows a whole slice" if step == whole else "a crop has enough context, and thin labels remain"
+        aim = "a crop shows a whole slice" if step == whole else "a crop shows more of a slice"
         reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
         spacing = _within_slices(spacing, plane, step)
     elif draft.is_quick and finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
@@ -251,7 +251,7 @@ def _coarsest_step(draft: Draft, pool: Pool, plane: Sequence[int], whole: float)
     limit = max(affordable, min(whole / math.sqrt(_CROPS_PER_SLICE), spanning))
     step = whole
     while step > limit:
-        grid = Grid([step if axis in plane else own for axis, own in enumerate(pool.spacing)])
+        grid = Grid([step] * pool.dimensions, slice_axis=_slice_axis(draft, pool))
         if all(_keeps_labels(draft, site, grid) for site in pool.sites.values()):
             break
         step = max(limit, step / _FINER)

@@ -28,9 +28,7 @@ def volume_patch(plan: Plan) -> tuple[int, ...]:
 
 def slice_axis(plan: Plan) -> int | None:
     """Return the axis along which a 2D network segments a volume slice by slice; None for other networks."""
-    arguments = network_arguments(plan)
-    axis = arguments.get("slice_axis", 2)
-    return axis if has_slice_network(plan) and arguments["spatial_dims"] == 3 and axis in range(3) else None
+    return (plan.model.network or Network()).slice_axis(len(plan.training.patch))
 
 
 def needs_volumes(plan: Plan) -> bool:

@@ -51,6 +51,12 @@ class Network(Frozen):
         description=f"Public weights that a {RESNET_UNET}, a {MOBILENET_UNET} or a {DINOV2} starts from",
     )
 
+    def slice_axis(self, dimensions: int) -> int | None:
+        """Return the axis along which it segments a volume slice by slice; None for pictures and other networks."""
+        axis = self.args.get("slice_axis", 2)
+        has_slices = self.name in SLICE_NETWORKS and self.args.get("spatial_dims", dimensions) == 3
+        return axis if has_slices and isinstance(axis, int) and axis in range(3) else None
+
 
 class Bundle(Frozen):
     """A MONAI bundle: text by ConfigMap key, see `fedward_protocol.bundle`."""

@@ -70,3 +70,23 @@ def test_no_ceiling_is_stated_that_no_site_has_measured():
     unmeasured = site((512, 512, 400), (0.8, 0.8, 1))
     made = configure(named([unmeasured]), job_spec([unmeasured]), effort="quick")
     assert not any("masks keep" in each.reason for each in made.choices)
+
+
+def test_a_large_lesion_in_a_large_photograph_is_shown_whole():
+    # A disc that is 50 pixels across keeps a Dice of 0.99.
+    sites = (
+        site((6000, 4000), labels=[label("lesion", 2000, 1, 1, 1, 1)]),
+        site((1022, 767), labels=[label("lesion", 300, 1, 1, 0.99, 0.99)]),
+    )
+    plan = quick(*sites)
+    assert plan.training.resize
+    assert ceiling_warning(plan, sites) is None
+
+
+def test_thin_slices_lose_nothing_to_the_thick_ones_of_another_site():
+    labels = [label("nodule", 10, 0.97, 0.8, 0.5, 0.1)]
+    thick = site((512, 512, 40), (0.8, 0.8, 8), labels=labels, cases=90)
+    thin = site((512, 512, 500), (0.8, 0.8, 0.625), labels=labels, cases=10)
+    plan = quick(thick, thin)
+    assert plan.training.spacing == quick(thick).training.spacing
+    assert ceiling_warning(plan, [thick, thin]) is None
