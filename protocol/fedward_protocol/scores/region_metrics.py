@@ -46,7 +46,8 @@ def revealing_metrics(
         without_count: those that may leave only without their number of cases.
         keep: the metric that selects the model; another one is withheld instead where that suffices.
     """
-    found = set()
+    # A share of cases is a fraction whose denominator shows, such as 3 / 19.
+    found = set(EXCESS).intersection(without_count)
     if _ET_PRESENT in withheld:  # the other cases add only fixed values to these
         found |= {f"{measure}_et" for measure in MEASURES} & counts.keys()
     elif _ET_PRESENT in without_count and "dice_et" in counts:

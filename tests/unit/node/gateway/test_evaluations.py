@@ -97,6 +97,8 @@ BRATS = {"dice": 20, "dice_wt": 20, "dice_tc": 20, "dice_et": 20, "hd95": 20, "h
         ({"dice": 20, "dice_a": 20, "dice_b": 9, "dice_c": 2}, "dice", {"dice", "dice_a"}),
         ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice_a", {"dice_a"}),
         ({"dice": 20, "dice_a": 20, "dice_b": 9}, "dice", {"dice", "dice_a", "dice_b"}),
+        ({"dice": 20, "too_large": 19}, "dice", {"dice"}),
+        ({"dice": 20, "too_large": 10}, "dice", {"dice", "too_large"}),
         (BRATS | {"dice_et_present": 2}, "dice", {"dice", "dice_wt", "hd95"}),
         (BRATS | {"dice_et_present": 19}, "dice", set(BRATS)),
         (BRATS | {"dice_et_present": 10}, "dice", {*BRATS, "dice_et_present"}),
