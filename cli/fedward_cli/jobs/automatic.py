@@ -139,6 +139,8 @@ def _missing_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[
     network = explicit.spec.model.network
     if given.spec.model.network or not (network and network.pretrained):
         return None
+    if explicit.spec.model.initial and network.name in SLICE_NETWORKS:  # its encoder is among those weights
+        return None
     from fedward_imaging.training.pretrained import find_weights
 
     weights = PRETRAINED[network.pretrained]

@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.cli.test_models import keep
 from tests.unit.imaging.segmentation.factories import published
 from tests.unit.imaging.survey import sites
 from tests.unit.node.trainer import program_agent as agent
@@ -125,6 +126,21 @@ def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     job = load_job(None, [f"model.initial.file={weights}"], {"north": tmp_path / "north"}, spec=sourceless_spec())
 
     assert configure_job(job, print).plan().model.network == first.model.network
+
+
+def test_a_job_continues_from_a_hospitals_copy_with_its_preparation_and_offline(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "empty"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    job = load_job(None, ["training.spacing=[1.25, 1.25, 5]"], {"north": tmp_path / "north"}, spec=sourceless_spec())
+    first = configure_job(job, print).plan()
+    keep(tmp_path, first)
+    (weights,) = tmp_path.glob("models/*/model.safetensors")
+
+    plan = start(tmp_path, f"model.initial.file={weights}").plan
+
+    assert plan.model.network == first.model.network
+    assert (plan.model.network.name, plan.training.spacing) == ("MobileNetUNet", (1.25, 1.25, 5))
+    assert "random weights" not in capsys.readouterr().out
 
 
 def test_plan_warns_of_a_spacing_that_loses_a_label(tmp_path):
