@@ -32,6 +32,7 @@ from fedward_protocol.plan.evaluation import name_of_mean, training_sites
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
+from fedward_protocol.tasks import CLASSIFICATION
 from fedward_protocol.wire import federation_pb2 as pb
 
 _UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
@@ -80,6 +81,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     """Return the complete status of a job, with defaults, as the API server returns it."""
     if seen.progress is not None and seen.progress.attempt != decision.attempt:
         seen = replace(seen, progress=None)
+    seen = replace(seen, spec=_with_inherited_task(seen))
     before, stage, progress = seen.status, decision.stage, seen.progress
     before_sites = {site["name"]: site for site in before.get("sites") or ()}
     reported = {site.name: site for site in progress.sites} if progress else {}
@@ -124,6 +126,13 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     }
     checked = FederatedJobStatus.model_validate({key: value for key, value in document.items() if value is not None})
     return checked.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+
+def _with_inherited_task(seen: Observed) -> FederatedJobSpec:
+    """Return the spec, which names no task if the job has taken its targets from `model.initial`."""
+    if not any(choice["field"] == "data.targets" for choice in seen.notes.choices):
+        return seen.spec
+    return seen.spec.model_copy(update={"model": seen.spec.model.model_copy(update={"task": CLASSIFICATION.name})})
 
 
 def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:

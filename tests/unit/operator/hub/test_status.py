@@ -67,6 +67,13 @@ def test_a_job_that_waits_for_training_programs_names_their_sites():
     assert message == "waiting for the training programs of east, south"
 
 
+def test_a_job_that_inherits_its_targets_has_the_score_of_a_classifier():
+    job = SimulatedJob().started()
+    job.status["choices"] = [{"field": "data.targets", "value": "[]", "reason": "as in model.initial"}]
+    measured = {"progress": progress("Evaluating", 3, metrics={"auc": 0.8, "log_loss": 0.4})}
+    assert job.after(10, **RUNNING | measured).status["score"] == 0.8
+
+
 def test_the_score_uses_the_jobs_metric():
     metric = {"spec": spec(evaluation={"metric": "accuracy"})}
     measured = {"progress": progress("Evaluating", 3, metrics={"dice": 0.8, "accuracy": 0.9})}
