@@ -93,7 +93,8 @@ def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -
         return
     ratios = spacing / np.array(plan.training.spacing)
     # A job may coarsen its scans many times over, so a fine one is odd only if it shrinks to less than a patch.
-    is_small = (ratios * shape[: len(ratios)] < plan.training.patch).all()
+    patch = np.array(plan.training.patch)
+    is_small = (ratios * shape[: len(ratios)] < patch)[patch > 1].all()
     if ratios.max() > _SPACING_RATIO or (is_small and ratios.max() < 1 / _SPACING_RATIO):
         found = " × ".join(f"{each:.3g}" for each in spacing)
         trained = " × ".join(f"{each:.3g}" for each in plan.training.spacing)

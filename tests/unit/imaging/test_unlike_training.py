@@ -16,6 +16,13 @@ def test_a_scan_like_those_that_a_quick_job_coarsened_gets_no_warning(step, warn
     assert len(unlike_training(IMAGE, np.full(2, step), plan)) == warnings
 
 
+@pytest.mark.parametrize(("step", "warnings"), [(1, 0), (0.1, 1)])
+def test_a_network_for_slices_notices_a_spacing_in_centimetres(step, warnings):
+    plan = plan_for(site((140, 170, 140)), effort="quick")
+    volume = np.broadcast_to(np.arange(140, dtype=np.float32), (1, 140, 170, 140))
+    assert len(unlike_training(volume, np.full(3, step), plan)) == warnings
+
+
 @pytest.mark.parametrize("step", [1, 0.001, 1000])
 def test_a_model_that_resizes_its_pictures_ignores_their_spacing(step):
     plan = plan_for(site(SHAPE), effort="quick")
