@@ -93,7 +93,7 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     remedy = "a larger training.patch" if training.resize else "a finer training.spacing"
     return (
         f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}; "
-        f"set {remedy}, or train on GPUs with the effort full"
+        f"set {remedy}, or let the effort full choose it on GPUs"
     )
 
 

@@ -135,7 +135,7 @@ def choose_mirrored_prediction(draft: Draft) -> None:
 
 
 def _slice_axis(draft: Draft, pool: Pool) -> int | None:
-    """Return the axis along which a volume is sliced: the job's, or the coarsest, and of equal ones the last."""
+    """Return the axis along which a volume is sliced: the job's, or the clearly coarsest, or else the last."""
     if pool.dimensions == 2:
         return None
     given = draft.get("model.network.args.slice_axis")
@@ -144,7 +144,10 @@ def _slice_axis(draft: Draft, pool: Pool) -> int | None:
     patch = list(draft.get("training.patch") or ())
     if given is None and patch.count(1) == 1:
         return patch.index(1)
-    return max(range(3), key=lambda axis: (pool.spacing[axis], axis)) if given is None else given
+    if given is not None:
+        return given
+    *_, second, coarsest = sorted(range(3), key=lambda axis: pool.spacing[axis])
+    return coarsest if pool.spacing[coarsest] > _NOTABLE_RATIO * pool.spacing[second] else 2
 
 
 def _plane(pool: Pool, across: int | None) -> list[int]:
@@ -163,7 +166,9 @@ def _choose_network(draft: Draft, pool: Pool, across: int | None, *, is_linear: 
     needs_resnet = is_linear or draft.starts_from_resnet or draft.has_sites_of_0_3 or not draft.has_pretrained
     name = draft.choose("model.network.name", RESNET_UNET if needs_resnet else MOBILENET_UNET, reason)
     if across is not None:
-        draft.choose("model.network.args.slice_axis", across, "the axis with the largest spacing")
+        draft.choose(
+            "model.network.args.slice_axis", across, "the axis with a clearly larger spacing, or else foot-head"
+        )
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
         weights = SLICE_NETWORKS[name]
         reason = f"the encoder starts from {weights.credit()}, which few cases and steps cannot replace"

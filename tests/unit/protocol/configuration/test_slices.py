@@ -42,8 +42,10 @@ def test_pictures_and_thick_slices_get_the_pretrained_network_and_whole_slices(d
     assert axis is None or plan.training.patch[axis] == 1
 
 
-@pytest.mark.parametrize("data", [site((140, 170, 140)), site((512, 512, 300), (0.8, 0.8, 1)), site((128, 128, 80))])
-def test_large_volumes_get_slices_whatever_their_spacing(data):
+@pytest.mark.parametrize(
+    "data", [site((140, 170, 140)), site((512, 512, 300), (0.8, 0.8, 0.5)), site((128, 128, 80), (1.875, 1.875, 1.87))]
+)
+def test_large_volumes_get_axial_slices_whatever_their_spacing(data):
     plan = quick(data)
     assert (plan.model.network.name, plan.training.patch[2]) == ("MobileNetUNet", 1)
 
