@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple
 from pathlib import Path
 
@@ -10,6 +10,7 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.disclosure import Allowance
 from fedward_node.gateway.quota import Quota
+from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
@@ -49,7 +50,9 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
         _replace_scores(leaving, {}, Summaries())
         return
 
-    histograms = _protected(given.histograms, min_cases)
+    histograms: dict[str, Histogram] = {}
+    for of_one_target in _by_target(given.histograms, plan):
+        histograms |= _protected(of_one_target, min_cases)
     rounded = _counts_with_small_complement(leaving.metrics, given.moments, min_cases)
     withheld = _means_of_few_patients(leaving.metrics, given.moments, min_cases)
     withheld |= {name for name, mean in received.metrics.items() if mean.count and name not in leaving.metrics}
@@ -127,8 +130,17 @@ def _replace_scores(leaving: Report, means: Mapping[str, pb.MeanMetric], summari
         leaving.summaries.CopyFrom(summaries.message())
 
 
+def _by_target(given: Mapping[str, Histogram], plan: Plan) -> Iterable[dict[str, Histogram]]:
+    """Group the classes that may exclude each other. Those that the plan does not name form one group."""
+    targets = {each.key: each.target for each in scored_classes(plan.data.targets or ())}
+    groups: dict[int | None, dict[str, Histogram]] = {}
+    for name, histogram in given.items():
+        groups.setdefault(targets.get(name), {})[name] = histogram
+    return groups.values()
+
+
 def _protected(given: Mapping[str, Histogram], min_cases: int) -> dict[str, Histogram]:
-    """Merge small cells, and withhold small classes."""
+    """Merge small cells, and withhold the small classes of one target."""
     released = {name: protect(each, min_cases) for name, each in given.items()}
     positives = sum(each.positive.cases for each in given.values())
     are_exclusive = all(each.positive.cases + each.negative.cases == positives for each in given.values())

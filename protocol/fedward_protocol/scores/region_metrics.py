@@ -46,8 +46,7 @@ def revealing_metrics(
         without_count: those that may leave only without their number of cases.
         keep: the metric that selects the model; another one is withheld instead where that suffices.
     """
-    # A share of cases is a fraction whose denominator shows, such as 3 / 19.
-    found = set(EXCESS).intersection(without_count)
+    found = set()
     if _ET_PRESENT in withheld:  # the other cases add only fixed values to these
         found |= {f"{measure}_et" for measure in MEASURES} & counts.keys()
     elif _ET_PRESENT in without_count and "dice_et" in counts:
@@ -60,4 +59,7 @@ def revealing_metrics(
             # The mean over all regions minus the other regions would be the hidden ones.
             others = sorted(regions - hidden - {keep}, key=lambda name: (counts[name], name))
             found.add(others[0] if others else measure)
+    if any(name in EXCESS or name.startswith("dice_") for name in (*withheld, *without_count)):
+        # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
+        found |= counts.keys() & EXCESS
     return found

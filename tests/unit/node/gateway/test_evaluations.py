@@ -4,8 +4,9 @@ import numpy as np
 import pytest
 from tests.unit.node.factories import SITE, refusal_of
 
+from fedward_protocol.classifier import scored_classes
 from fedward_protocol.job_token import EvaluationLimits
-from fedward_protocol.plan import Data, Evaluation
+from fedward_protocol.plan import Data, Evaluation, Target
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.estimates.histograms import Histogram, histograms
 from fedward_protocol.scores.estimates.means import Moments, summarise
@@ -72,6 +73,19 @@ async def test_a_rare_class_does_not_follow_from_the_other_classes(study):
     assert not left.metrics
 
 
+async def test_a_rare_class_does_not_follow_from_the_other_classes_beside_a_second_target(study):
+    targets = (Target(name="type", classes=("a", "b", "c")), Target(name="side", classes=("left", "right")))
+    data = study.plan.data.model_copy(update={"targets": targets})
+    study.plan = study.plan.model_copy(update={"data": data})
+    labels = np.column_stack([np.eye(3)[[0] * 20 + [1] * 8 + [2]], np.arange(29) % 2])
+    names = [each.key for each in scored_classes(targets)]
+    given = histograms(np.random.default_rng(0).random(labels.shape), labels, classes=names)
+
+    left = Summaries.read((await leaving(study, Summaries(histograms=given), min_cases=5)).summaries)
+
+    assert [left.histograms[name] == Histogram() for name in names] == [False, True, True, False]
+
+
 @pytest.mark.parametrize(("ill", "names"), [(1, set()), (10, {"accuracy", "log_loss"})])
 async def test_the_size_of_a_withheld_class_does_not_leave_as_an_accuracy(connected_site, hub, make_update, ill, names):
     labels = np.arange(30) < ill  # the model calls everybody healthy
@@ -98,6 +112,9 @@ BRATS = {"dice": 20, "dice_wt": 20, "dice_tc": 20, "dice_et": 20, "hd95": 20, "h
         ({"dice": 20, "dice_a": 20, "dice_b": 2}, "dice_a", {"dice_a"}),
         ({"dice": 20, "dice_a": 20, "dice_b": 9}, "dice", {"dice", "dice_a", "dice_b"}),
         ({"dice": 20, "too_large": 19}, "dice", {"dice"}),
+        # A mean of 5 / 18 shows its count, and a half shows that a patient has the rare region too.
+        ({"dice": 20, "too_large": 18, "too_many_pieces": 18}, "dice", {"dice"}),
+        ({"dice": 20, "dice_a": 20, "dice_b": 2, "too_large": 20}, "dice", {"dice"}),
         ({"dice": 20, "too_large": 10}, "dice", {"dice", "too_large"}),
         (BRATS | {"dice_et_present": 2}, "dice", {"dice", "dice_wt", "hd95"}),
         (BRATS | {"dice_et_present": 19}, "dice", set(BRATS)),
