@@ -56,7 +56,7 @@ class Period:
 
     @property
     def privacy_loss(self) -> str:
-        """The data set's ε at the last of these updates."""
+        """The data set's ε at the last of these updates and noisy scores."""
         parts = [_rated(self.spent_epsilon, self.spent_delta)] if self.spent_epsilon else []
         if self.spent_epsilon_of_patients and self.has_unbounded_updates:
             parts.append("per patient no guarantee, because of earlier updates without one")
@@ -136,13 +136,14 @@ class Summary:
             period.updates += 1
             period.update_bytes += facts["nbytes"]
             period.spent_epsilon = facts.get("spent_epsilon") or None
-            period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
             protection.add_update(facts)
             if not facts.get("reported_epsilon"):
                 self._unbounded.add(period.dataset)
+            period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
+        if event == "update" or "reported_spent_epsilon" in facts:
+            period.spent_epsilon_of_patients = facts.get("reported_spent_epsilon") or None
             datasets = {period.dataset, *protection.terms.get("same_patients", ())}
             period.has_unbounded_updates = bool(datasets & self._unbounded)
-            period.spent_delta = protection.terms.get("spent_delta") if period.spent_epsilon else None
             period.spent_delta_of_patients = sum(sum(self._deltas.get(each, {}).values()) for each in datasets) or None
         if facts.get("metrics") or facts.get("histograms") or facts.get("noisy"):
             protection.add_scores(facts)

@@ -146,8 +146,7 @@ class NoisyReleases:
             summary = noisy_summary(cases, plan, noise.deviation(is_test=is_test), random, is_test=is_test)
             drawn = Summaries(noisy=summary).message().SerializeToString()
             stored = self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
-            spent = self._ledger.spent(token.dataset, same_patients=token.same_patients)
-            self._metrics.show_spent(token.dataset, spent, self._ledger.reported(token.dataset, token.same_patients))
+            self._metrics.show_spent(token.dataset, *self._ledger.totals(token))
             return stored
 
         try:
@@ -167,6 +166,10 @@ class NoisyReleases:
             leaving.summaries.CopyFrom(Summaries(noisy=summary).message())
         for name, (value, count) in summary.scores().items():
             leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
+
+    async def spent_by_patients(self, token: JobToken) -> float:
+        """Return the ε of a patient of the token's data set in all jobs."""
+        return await asyncio.to_thread(self._ledger.reported, token.dataset, token.same_patients)
 
 
 def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test: bool) -> NoisySummary:

@@ -138,9 +138,11 @@ class Outgoing:
             _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
             return None
         self._request = None
+        spent = {}
         if cases is not None and self._noisy is not None:
             model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
             await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
+            spent["reported_spent_epsilon"] = await self._noisy.spent_by_patients(self._token)
         await self._audit.write(
             "evaluation",
             self._token,
@@ -150,6 +152,7 @@ class Outgoing:
             seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation, self._plan),
+            **spent,
         )
         self._metrics.evaluations.inc()
         if not evaluation.test:

@@ -142,6 +142,7 @@ class Gateway:
         """Relay a trainer's session until the hub ends it or the token expires."""
         async with self._authorized(context, "Attend") as token:
             self._metrics.show_budget(token)
+            await self._submissions.show_shared_loss(token)
             session = Session(
                 token,
                 self._plans,

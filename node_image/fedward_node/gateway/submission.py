@@ -123,6 +123,11 @@ class Submissions:
         for dataset in self._ledger.datasets():
             metrics.show_spent(dataset, self._ledger.spent(dataset), self._ledger.reported(dataset))
 
+    async def show_shared_loss(self, token: JobToken) -> None:
+        """Show the loss of all data sets with the token's patients. The ledger does not store which these are."""
+        if token.same_patients:
+            self._metrics.show_spent(token.dataset, *await asyncio.to_thread(self._ledger.totals, token))
+
     async def submit(
         self, token: JobToken, plan: Plan, context: SubmitContext, channel: grpc.aio.Channel
     ) -> pb.UpdateReply:

@@ -254,3 +254,13 @@ def test_an_export_rates_epsilon_like_the_review(tmp_path, command, earlier, del
         "supplied (aaa",
     )
     assert [each for each in expected if each not in page] == []
+
+
+def test_an_export_counts_the_scores_that_left_after_the_last_update(tmp_path, command):
+    update = {"round": 1, "digest": "a", "nbytes": 100, "reported_epsilon": 1, "reported_delta": 1e-5}
+    scores = {"noisy": {"means": {}}, "scores_epsilon": 8, "scores_delta": 1e-5}
+    with AuditLog(tmp_path / "log", {"site": "north"}) as log:
+        log.append("update", JOB | update | {"reported_spent_epsilon": 1})
+        log.append("evaluation", JOB | scores | {"reported_spent_epsilon": 8})
+    command("audit", "export", "--from", tmp_path / "log", "--out", tmp_path / "out")
+    assert "per patient ε = 8, δ = 1e-05" in (tmp_path / "out/summary.html").read_text()

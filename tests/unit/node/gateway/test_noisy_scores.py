@@ -120,7 +120,7 @@ async def test_a_patient_may_train_in_one_job_and_be_held_out_in_the_next(site, 
     await submit_with_scores(site, make_update(uid=site.plan.job.uid, round_number=2), epsilon=4)
     new_job(site, 3)
     await released(site, trainers_evaluation(site, SCORES))
-    assert spent(site) == 4 + 3
+    assert spent(site) == site.audit.of("evaluation")[-1]["reported_spent_epsilon"] == 4 + 3
 
 
 async def test_a_ledger_that_has_lost_noisy_scores_is_noticed(site, tmp_path):

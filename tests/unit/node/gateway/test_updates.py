@@ -210,6 +210,13 @@ async def test_a_second_dataset_of_the_same_patients_has_no_fresh_budget(
     assert (reply.refusal.reason == Reason.BUDGET_SPENT) == is_refused
 
 
+async def test_the_spent_epsilon_beside_a_shared_budget_is_that_of_all_its_datasets(site):
+    Ledger(site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    await site.restart()
+    (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
+    assert site.value("gateway_spent_epsilon", dataset="brats", unit="patient") == 1.5
+
+
 async def test_a_plan_can_allow_more_metrics(site, make_update):
     site.plan = site.plan.model_copy(update={"evaluation": Evaluation(max_metrics=100)})
     (await site.connect()).cancel()
