@@ -52,6 +52,16 @@ class Account:
         return self.sends_updates and (self.is_foreign or self.training is None)
 
     @property
+    def sends_exact_vote(self) -> bool:
+        """Whether the updates have a vote of validation patients, which only the gateway's noise would cover."""
+        return self.sends_updates and bool(self.plan.training.largest_component) and not self.protects_site
+
+    @property
+    def scores_exact_layers(self) -> bool:
+        """Whether the scored model has local layers. These pass no filter, so only noise in training covers them."""
+        return self.sends_updates and self.sends_scores and bool(self.plan.model.local) and not self.protects_training
+
+    @property
     def protects_site(self) -> bool:
         return self.whole_site is not None and self.whole_site.is_meaningful
 

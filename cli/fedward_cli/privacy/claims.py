@@ -46,8 +46,12 @@ def _are_alike(one: Loss, other: Loss | None) -> bool:
 def _unbounded(account: Account) -> Iterator[str]:
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield "its updates"
+    elif account.sends_exact_vote:
+        yield "its vote on post-processing"
     if account.sends_scores and not account.protects_held_out:
         yield "its scores"
+    elif account.scores_exact_layers:
+        yield "its local layers (through the scores)"
     if account.sends_training_error:
         yield "its training error"
     yield from ("counts", "timing", "error codes")

@@ -49,7 +49,7 @@ def problems(subject: Subject, account: Account) -> Iterator[str]:
         earlier = spent.patients if spent else 0
         limit = privacy.patient_budget
         if math.isinf(earlier):
-            yield "Your budget for patients lets nothing leave, because an earlier job had no guarantee."
+            yield "Your budget for patients stops updates and noisy scores, because an earlier job had no guarantee."
         elif any((each.epsilon or 0) + earlier > limit.epsilon or each.delta > limit.delta for each in losses):
             yield "Your budget for patients will be spent before the end; your site then stops, or sends no scores."
         elif any(each.epsilon is None for each in losses):

@@ -60,7 +60,7 @@ _SAFER_IF_LOWER = (
     "rounds.count",
 )
 _SAFER_IF_HIGHER = ("*.noiseMultiplier", "*.multiplier", "*.colludingSites", "evaluation.every", "rounds.quorum")
-_SAFER_IF_SET = ("training.differentialPrivacy", "evaluation.noise", "aggregation.secure", "model.local", "privacy.*")
+_SAFER_IF_SET = ("training.differentialPrivacy", "evaluation.noise", "aggregation.secure", "privacy.*")
 _SAFER_IF_UNSET = (
     "*.sharedNoise",
     "data.testFraction",
@@ -153,6 +153,8 @@ def _may_weaken(change: _Change, plan: Plan) -> bool:
     if change.name.startswith(_CODE):
         return True
     if change.name in _STEPS and private and private.noise_multiplier:  # ε then depends on them
+        return True
+    if change.name == "seed" and private and not plan.evaluation.noise:  # protected patients are held out instead
         return True
     if change.matches(_HARMLESS):
         return False

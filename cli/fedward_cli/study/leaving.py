@@ -80,7 +80,9 @@ def _noisy_scores(account: Account) -> Iterator[Leaving]:
         if leaves:
             is_test = split == "test"
             times = allowance.noise.releases(is_test=is_test)
-            what = f"Scores on your {split} patients: counts and sums for {noisy_metrics(plan, is_test=is_test)[0]}"
+            first, *others = noisy_metrics(plan, is_test=is_test)
+            more = f" and {len(others)} more" if others else ""
+            what = f"Scores on your {split} patients: counts and sums for {first}{more}"
             yield Leaving(what, f"at most {_times(times)}", protection, ("noisy",), times)
 
 
@@ -112,7 +114,8 @@ def _protection_of_updates(account: Account) -> str:
     plan, allowance = account.plan, account.allowance
     parts = [_describe(rule) for rule in allowance.filters]
     if plan.training.differential_privacy:
-        parts.insert(0, _describe_training(account))
+        exception = ", but the vote has none" if account.sends_exact_vote else ""
+        parts.insert(0, _describe_training(account) + exception)
     if allowance.is_masked:
         parts.append(f"the hub sees only a sum of {summed_sites(plan.rounds.quorum, len(plan.training_sites))}")
     else:

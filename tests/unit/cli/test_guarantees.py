@@ -102,6 +102,33 @@ def test_meaningless_noise_is_a_warning_and_never_a_protection(plan, patients, w
     assert "protects" not in found.leaving[0].protection
 
 
+def test_the_vote_is_not_covered_by_the_noise_of_training():
+    plan = changed(segmentation({"targetEpsilon": 3}), training={"largestComponent": ["wt"]})
+    found = review(subject(plan))
+    assert "its vote" in found.guarantee.split("nothing limits")[1]
+    assert "the vote has none" in found.leaving[0].protection
+
+
+@pytest.mark.parametrize("private", [None, {"targetEpsilon": 3}])
+def test_local_layers_without_noise_reach_the_hub_through_the_scores(private):
+    noisy = {"privacy": {"filters": [NOISE]}, "evaluation": {"noise": {"epsilon": 3}}}
+    found = review(subject(changed(segmentation(private), model={"local": ["conv_final.*"]}, **noisy)))
+    assert ("local layers" in found.guarantee.split("nothing limits")[1]) == (private is None)
+
+
+def test_the_page_counts_the_regions_whose_noisy_test_scores_leave():
+    plan = changed(segmentation(None), evaluation={"noise": {"epsilon": 3}}, data={"testFraction": 0.2})
+    plan = changed(plan, data={"regions": {"liver": ["liver"], "tumour": ["tumour"]}})
+    listed = [each.what for each in review(subject(plan)).leaving]
+    assert "Scores on your test patients: counts and sums for dice and 2 more" in listed
+
+
+def test_another_seed_exposes_other_patients_of_a_private_job_with_exact_scores():
+    before = head({"targetEpsilon": 3})
+    found = review(subject(changed(before, seed=5), approved_before=(site_job(before),)))
+    assert "May protect less: seed" in dict(found.facts)["Differences"]
+
+
 @pytest.mark.parametrize(("quorum", "summed"), [(3, "as few as 3 of the 5 sites"), (5, "all 5 sites")])
 def test_a_masked_sum_is_shown_with_its_quorum_and_is_no_remedy_for_the_head(quorum, summed):
     found = review(subject(head(aggregation={"secure": True}, rounds={"quorum": quorum})))
