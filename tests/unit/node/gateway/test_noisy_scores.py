@@ -40,6 +40,7 @@ async def submit_with_scores(site, update, epsilon=0.0, **token):
     )
     update.header.epsilon, update.header.delta = epsilon, 1e-5 if epsilon else 0
     (await site.connect(site.hello(), **token)).cancel()
+    await site.hub.receive("hello")  # a later session would take it for its own
     assert (await site.submit(update, **token)).HasField("receipt")
     return site.hub.headers[-1].report
 
