@@ -115,7 +115,8 @@ def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
     for level, names in enumerate((outer, inner)):
         if not wanted.isdisjoint(map(class_name, names)):
             return level
-    if _are_numbered_patients(inner) and not differ_only_in_numbers(outer):
+    are_many_in_few = len(inner) >= MANY_PATIENTS > len(outer)
+    if _are_numbered_patients(inner) and (are_many_in_few or not differ_only_in_numbers(outer)):
         return 0
     if differ_only_in_numbers(outer) and len(outer) >= MANY_PATIENTS > len(inner):
         return 1

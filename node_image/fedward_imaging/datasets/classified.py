@@ -16,7 +16,7 @@ from fedward_imaging.datasets.files import count_kinds, walk
 from fedward_imaging.datasets.label_table import TABLE
 from fedward_imaging.datasets.layouts import detect_layout, find_cases
 from fedward_imaging.datasets.masks import UnnamedMasksError, without_numbered_masks
-from fedward_imaging.datasets.other_tables import with_other_tables
+from fedward_imaging.datasets.other_tables import with_other_tables, with_unread_lists
 from fedward_imaging.datasets.pairing import without_masks
 from fedward_imaging.datasets.pairs import PAIRS_FORMAT, have_sizes_of_scans
 from fedward_imaging.datasets.patients import with_common_patients, with_patients
@@ -70,7 +70,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         folder = replace(from_folders(folder, wanted, description), format=FOLDERS_FORMAT)
     folder = with_other_tables(folder, candidates, wanted, description)
     cases, notices = _with_wanted_classes(folder.cases, wanted)
-    return replace(
+    folder = replace(
         folder,
         cases=tuple(sorted(with_common_patients(with_open_validation(cases), scans), key=lambda case: case.name)),
         unopened=unopened,
@@ -78,6 +78,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         targets=tuple(wanted),
         declared_targets=description.targets,
     )
+    return with_unread_lists(folder, files)
 
 
 def find_any(root: Path, layout: str = "auto") -> Folder:

@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import difflib
+import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
+from pathlib import Path
 
 from fedward_imaging.datasets import columns
-from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
-from fedward_imaging.datasets.label_table import lacks_header
+from fedward_imaging.datasets.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.row_index import RowIndex
+from fedward_imaging.datasets.split_files import SPLIT, side_within
 from fedward_imaging.datasets.table_reading import Reading, read_rows
 from fedward_imaging.datasets.table_search import Candidates
 from fedward_imaging.datasets.tables import Table
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
+
+_MOST_LISTS = 32
+_START_OF_LIST = 4096
+"""Characters."""
 
 
 def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, description: Description) -> Folder:
@@ -34,13 +42,62 @@ def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, de
         if table.path in own:
             continue
         is_declared = any(columns.has_column(table, name) for name in _lacking(folder, description).values())
-        with suppress(*() if is_declared else (RefusedError,)):  # it may serve another purpose
+        try:
             if not folder.table:
                 folder = replace(folder, notices=folder.notices + _target_notices(table, index, wanted))
             reading = read_rows([table], index, {}, description)
             folder = _follow(folder, reading, description) if is_declared else _warn(folder, reading)
+        except RefusedError as refused:
+            if is_declared:
+                raise
+            folder = with_unread_table(folder, table, index, refused)
     check_declared_columns(folder, description)
-    return folder
+    return replace(folder, notices=tuple(dict.fromkeys(folder.notices)))
+
+
+def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
+    """Warn if a table that cannot be followed has the patients or sides that the cases lack.
+
+    Any other may serve another purpose.
+    """
+    if columns.columns_with(table, columns.PATIENT) and not any(case.patient for case in folder.cases):
+        code, lost = NoticeCode.SAME_PATIENT_SUSPECTED, "patients"
+    elif columns.columns_with(table, columns.SPLIT) and not any(case.side for case in folder.cases):
+        code, lost = NoticeCode.SPLIT_NOT_APPLIED, "split"
+    else:
+        return folder
+    if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
+        return folder
+    cause, _, remedy = refused.detail.partition("; ")
+    message = f"a table with the {lost} of the cases is not used, because {cause}"
+    return replace(folder, notices=(*folder.notices, Notice(code, 1, message, f"To use it, {remedy}.")))
+
+
+def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
+    """Warn if files such as train.txt and val.txt list scans, and nothing gives a split."""
+    assert folder.root is not None
+    if any(case.side for case in folder.cases) or any(path.name == SPLIT for path in files):
+        return folder
+    index = RowIndex(folder.root, folder.cases)
+    read = {table.path for table in folder.tables}
+    lists = [path for path in files if path.suffix.lower() in (".txt", ".csv") and path not in read]
+    held_out = (path for path in lists if side_within(path.stem) in (VALIDATION, TEST))
+    is_warned = any(each.code == NoticeCode.SPLIT_NOT_APPLIED for each in folder.notices)
+    classified = {position for position, case in enumerate(folder.cases) if case.classes or not folder.targets}
+    if is_warned or all(classified.isdisjoint(_listed_scans(path, index)) for path in islice(held_out, _MOST_LISTS)):
+        return folder
+    message = "cases are split by Fedward, although a file that is named like a side of a split lists some of them"
+    remedy = f'To keep that split, list the cases under "training", "validation" and "test" in a {SPLIT}.'
+    return replace(folder, notices=(*folder.notices, Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy)))
+
+
+def _listed_scans(path: Path, index: RowIndex) -> set[int]:
+    """Return the scans that the first lines of a text file begin with."""
+    with suppress(OSError), path.open(encoding="utf-8-sig", errors="replace") as file:
+        lines = file.read(_START_OF_LIST).splitlines()
+        names = {name for line in lines for name in (line.strip(), re.split(r"[,;\s]", line)[0]) if name}
+        return {position for name in names for position in index.find(name)}
+    return set()
 
 
 def check_declared_columns(folder: Folder, description: Description) -> None:

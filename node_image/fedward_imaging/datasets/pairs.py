@@ -10,20 +10,20 @@ from itertools import groupby
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import IGNORE, TEST, Case, Folder, Labels, Notice, Unused, Volume, notice_about
-from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.description import VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.label_table import NoScanNamedError
 from fedward_imaging.datasets.mask_content import content_of, evenly, kinds_of, mask_kinds
 from fedward_imaging.datasets.masks import is_label_file
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.other_tables import check_declared_columns
+from fedward_imaging.datasets.other_tables import check_declared_columns, with_unread_lists, with_unread_table
 from fedward_imaging.datasets.pairing import find_partners
 from fedward_imaging.datasets.patient_folders import patient_level, with_folder_patients
-from fedward_imaging.datasets.patients import with_common_patients
+from fedward_imaging.datasets.patients import shared_folder_notices, with_common_patients
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.row_index import RowIndex
 from fedward_imaging.datasets.split_files import folder_side, with_folder_sides, with_open_validation
 from fedward_imaging.datasets.table_reading import read_rows
-from fedward_imaging.datasets.table_search import find_tables
+from fedward_imaging.datasets.table_search import are_sides, find_tables, table_side
 from fedward_imaging.datasets.tables import Table
 from fedward_imaging.datasets.unlabelled import (
     chosen_scans,
@@ -92,7 +92,11 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
         folder = with_folder_patients(folder, root, level)
     folder = _with_table(with_folder_sides(folder, root), root, files, description)
     check_declared_columns(folder, description)
-    return folder
+    are_declared = description.patient_level or description.patient_pattern or description.patients
+    is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in folder.notices)
+    if not (are_declared or is_warned or "patients" in folder.columns):
+        folder = replace(folder, notices=folder.notices + shared_folder_notices(description.folder, folder.cases))
+    return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
 
 
 def have_sizes_of_scans(folder: Folder) -> bool:
@@ -110,14 +114,22 @@ def _with_table(folder: Folder, root: Path, files: Sequence[Path], description: 
     with suppress(*ignored):
         candidates = find_tables(root, files, description, [])
         choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
+        sided = [table for table in candidates.tables if table_side(root, table.path)]
+        if not candidates.are_chosen and len(sided) > 1 and are_sides(root, [table.path for table in sided]):
+            choices.insert(0, sided)
+    warned = folder
     for tables in choices:
-        with suppress(NoScanNamedError, *ignored):
+        try:
             reading = read_rows(tables, index, {}, description)
-            names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
-            if names_most and (reading.sources or reading.notices):
-                cases = with_common_patients(with_open_validation(reading.cases), folder.cases)
-                return replace(reading.record_in(folder), cases=tuple(cases))
-    return folder
+        except (NoScanNamedError, *ignored) as refused:
+            if warned is folder:
+                warned = with_unread_table(folder, tables[0], index, refused)
+            continue
+        names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
+        if names_most and (reading.sources or reading.notices):
+            cases = with_common_patients(with_open_validation(reading.cases), folder.cases)
+            return replace(reading.record_in(folder if "patients" in reading.sources else warned), cases=tuple(cases))
+    return warned
 
 
 def _all_masks(root: Path, images: Sequence[Path], description: Description) -> set[Path]:

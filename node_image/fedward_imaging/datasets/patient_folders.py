@@ -17,6 +17,8 @@ OF_IMAGES = re.compile(r"(images?|imgs?|scans?|pictures?|volumes?|data|dataset)(
 
 _FEWEST_PATIENTS = 3
 MANY_PATIENTS = 10
+_FEWEST_NAMED = 6
+"""Fewer folders without a number are rather classes or centres."""
 _FEW_SCANS = 20
 _MOST_SCANS = 1000
 """On average. A few folders are patients only with few scans each, and many only with at most this number."""
@@ -36,6 +38,25 @@ def are_parts(names: Sequence[str]) -> bool:
 
 def patient_level(root: Path, cases: Sequence[Case]) -> int | None:
     """Return the level whose folders group the scans as patients would, if there is one."""
+    counts = _patient_counts(root, cases, may_be_named=False)
+    # Among the levels of patients and of their studies, the first keeps more together.
+    ample = [level for level, count in counts.items() if count >= MANY_PATIENTS]
+    return min(ample) if ample else max(counts, key=counts.__getitem__, default=None)
+
+
+def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
+    """Return a level whose folders may be patients, also by name, and hold cases that count as different ones."""
+    counts = _patient_counts(root, cases, may_be_named=True)
+    paths = [(folders_of(root, case.files[0]), name) for case, name in zip(cases, patients, strict=True) if case.files]
+    for level in sorted(counts, key=lambda level: (counts[level] < MANY_PATIENTS, level)):
+        members = {(folders[level - 1], patient) for folders, patient in paths if len(folders) >= level}
+        if len(members) > len({name for name, _ in members}):
+            return level
+    return None
+
+
+def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) -> dict[int, int]:
+    """Return the number of folders for each level that looks like patients."""
     paths = [(folders_of(root, case.files[0]), case) for case in cases if case.files]
     counts = {}
     for level in range(1, max((len(folders) for folders, _ in paths), default=0) + 1):
@@ -44,11 +65,9 @@ def patient_level(root: Path, cases: Sequence[Case]) -> int | None:
             for folders, case in paths
             if len(folders) >= level and not _is_class(case, folders[level - 1])
         ]
-        if 2 * len(places) > len(paths) and (count := _count_patients(places)):
+        if 2 * len(places) > len(paths) and (count := _count_patients(places, may_be_named=may_be_named)):
             counts[level] = count
-    # Among the levels of patients and of their studies, the first keeps more together.
-    ample = [level for level, count in counts.items() if count >= 2 * MANY_PATIENTS]
-    return min(ample) if ample else max(counts, key=counts.__getitem__, default=None)
+    return counts
 
 
 def with_folder_patients(folder: Folder, root: Path, level: int) -> Folder:
@@ -66,12 +85,13 @@ def _is_class(case: Case, name: str) -> bool:
     return class_name(name) in map(class_name, case.classes.values())
 
 
-def _count_patients(places: Sequence[Words]) -> int:
+def _count_patients(places: Sequence[Words], *, may_be_named: bool) -> int:
     """Count the folders if they look like patients: numbered, each under one parent, and some with several scans."""
     sizes = Counter(places)
     names = sorted({place[-1] for place in sizes})
     are_numbered = sum(bool(re.search(r"\d", name)) for name in names) >= 0.8 * len(names)
+    are_named = may_be_named and len(names) >= _FEWEST_NAMED
     are_distinct = len(names) >= 0.8 * len(sizes)
     most_scans = _MOST_SCANS if len(names) >= MANY_PATIENTS else _FEW_SCANS
     are_groups = len(names) >= _FEWEST_PATIENTS and len(sizes) < len(places) <= most_scans * len(sizes)
-    return len(names) if are_numbered and are_distinct and are_groups and not are_parts(names) else 0
+    return len(names) if (are_numbered or are_named) and are_distinct and are_groups and not are_parts(names) else 0

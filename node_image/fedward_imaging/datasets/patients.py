@@ -7,12 +7,13 @@ import re
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
-from fedward_imaging.datasets.patient_folders import patient_level, with_folder_patients
+from fedward_imaging.datasets.patient_folders import joining_level, with_folder_patients
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.visits import suspected_visits
 from fedward_protocol.datasets.classes import class_name
@@ -125,7 +126,12 @@ def folder_notices(folder: Folder, cases: Sequence[Case], pattern: str | None) -
     """Warn about scans to classify that lie in folders like those of patients, if nothing gives their patients."""
     base = folder.description.parent if folder.description else folder.root
     is_known = pattern or any(case.patient or _match(_BRATS_OR_BIDS, case.name) for case in cases)
-    level = patient_level(base, cases) if base and folder.targets and not is_known else None
+    return shared_folder_notices(base, cases) if base and folder.targets and not is_known else ()
+
+
+def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn if folders like those of patients hold cases that count as different ones. Level 1 lies in `base`."""
+    level = joining_level(base, cases, group_cases(cases, None))
     return notice_about(
         [case.name for case in cases] if level else [],
         NoticeCode.SAME_PATIENT_SUSPECTED,

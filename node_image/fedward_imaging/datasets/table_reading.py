@@ -12,6 +12,7 @@ from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.finding_lists import findings_in, listed_targets, with_finding_columns
 from fedward_imaging.datasets.label_table import Layout, check_header, layout_of, possible_targets, with_rows
+from fedward_imaging.datasets.patients import shared_folder_notices
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.row_index import RowIndex
 from fedward_imaging.datasets.split_files import sides_of_folders
@@ -201,7 +202,10 @@ def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Des
     cases = [case for case in cases if case.table == table.path]
     used = {layout.case, layout.patient, layout.split, *layout.targets.values()}
     unused = [column for column in range(len(table.columns)) if column not in used]
-    return unused_column_notices(table, unused, cases) + unclear_cell_notices(table, reading.wanted, cases, description)
+    notices = unused_column_notices(table, unused, cases)
+    if layout.patient is None and "patients" in reading.sources:  # one patient may have several studies
+        notices += shared_folder_notices(description.folder, [case for case in reading.cases if case.lines])
+    return notices + unclear_cell_notices(table, reading.wanted, cases, description)
 
 
 def _uses(table: Table, layout: Layout, lists: Mapping[str, str]) -> dict[str, tuple[str, ...]]:

@@ -70,7 +70,7 @@ def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], des
     """
     # A form for handing in predictions has one class throughout.
     tables = [table for table in tables if _has_several_classes(table, targets)] or tables
-    if len(tables) < 2 or _are_sides(root, [table.path for table in tables]):
+    if len(tables) < 2 or are_sides(root, [table.path for table in tables]):
         return list(tables)
     names = [declared_name(table.path, description) for table in tables]
     choices = [*names[:4], names]
@@ -117,13 +117,14 @@ def _named(root: Path, files: Sequence[Path], description: Description) -> list[
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
     depth = min((len(path.parts) for path in readable), default=0)
     topmost = [path for path in readable if len(path.parts) == depth]
-    if len(topmost) > 1 and not _are_sides(root, topmost):
+    if len(topmost) > 1 and not are_sides(root, topmost):
         detail = f"the folder holds several tables of labels; keep one {TABLE}, or give the folder of one data set"
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
     return topmost
 
 
-def _are_sides(root: Path, paths: Sequence[Path]) -> bool:
+def are_sides(root: Path, paths: Sequence[Path]) -> bool:
+    """Return whether each table is named after another side of a split."""
     return len({table_side(root, path) for path in paths} - {None}) == len(paths)
 
 

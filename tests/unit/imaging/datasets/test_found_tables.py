@@ -292,3 +292,30 @@ def test_channels_may_be_declared_in_the_order_of_labels(wards):
     assert find_classified(wards).channels == ("t2w", "adc")
     declare(wards, channel_names={"ADC": "second"})
     assert 'must give "channel_names" as {"0": "CT"}' in explanation(wards)
+
+
+def test_the_studies_of_one_patient_are_not_parted_silently(tmp_path):
+    studies = [f"P{n // 2}/study{n % 2}" for n in range(8)]
+    pictures(tmp_path, [f"{study}/{view}.png" for study in studies for view in ("ap", "side")])
+    write(tmp_path / "studies.csv", "path,grade", [(study, "ab"[n % 2]) for n, study in enumerate(studies)])
+    assert settings(tmp_path) == {"SamePatientSuspected": '"patientFolder": 1'}
+    declare(tmp_path, patientFolder=1)
+    assert (survey(tmp_path, targets={"grade": ()}).patients, settings(tmp_path)) == (4, {})
+
+
+def test_numbered_classes_may_hold_the_same_numbered_patients(tmp_path):
+    pictures(tmp_path, [f"{grade}/{100 + n}/e{grade}{n}.png" for grade in (0, 1) for n in range(10)])
+    cases = find_classified(tmp_path, {"grade": ()}).cases
+    assert ({case.classes["grade"] for case in cases}, len({case.patient for case in cases})) == ({"0", "1"}, 10)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "code"),
+    [
+        ("people.csv", "image,patient\ne00,A\ne01,A\ne00,B\n", "SamePatientSuspected"),
+        ("test_list.txt", "e00.png\ne01.png\n", "SplitNotApplied"),
+    ],
+)
+def test_patients_or_a_split_that_are_not_followed_get_a_warning(wards, name, text, code):
+    (wards / name).write_text(text)
+    assert list(settings(wards)) == [code]

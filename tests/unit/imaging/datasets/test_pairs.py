@@ -229,3 +229,54 @@ def test_a_label_that_covers_most_of_one_picture_is_suspect(tmp_path, odd):
 def test_a_label_that_is_large_in_every_picture_is_not_suspect(tmp_path):
     listed(tmp_path, lambda _: Image.fromarray(np.pad(np.full((20, 28), 255, np.uint8), 2)))
     assert survey(tmp_path).notices == []
+
+
+def in_folders(root, folders):
+    """Write two scans with their masks into each folder."""
+    for position, folder in enumerate(folders):
+        lay_out(root, f"{folder}/{{n}}{position:02}.png", f"{folder}/{{n}}{position:02}_roi.png", (10, 11))
+    return root
+
+
+def test_the_studies_of_a_dozen_patients_stay_together(tmp_path):
+    in_folders(tmp_path, [f"P{n // 2}/{20200101 + n}" for n in range(24)])
+    assert len({case.patient for case in find_cases(tmp_path).cases}) == 12
+
+
+@pytest.mark.parametrize(
+    ("folders", "patients"),
+    [([f"P{n // 2}/{20200101 + n}" for n in range(8)], 4), (["ash", "elm", "fir", "oak", "pine", "yew"], 6)],
+)
+def test_folders_that_may_be_patients_are_not_parted_silently(tmp_path, folders, patients):
+    in_folders(tmp_path, folders)
+    assert [each.setting for each in find_cases(tmp_path).notices] == ['"patientFolder": 1']
+    declare(tmp_path, patientFolder=1)
+    assert (survey(tmp_path).patients, find_cases(tmp_path).notices) == (patients, ())
+
+
+def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
+    lay_out(tmp_path, "x/{n}.png", "y/{n}.png")
+    for name, numbers in (("train", range(10, 18)), ("val", range(18, 22))):
+        (tmp_path / f"{name}.csv").write_text("file,patient\n" + "".join(f"{n}.png,P{n // 2}\n" for n in numbers))
+    cases = find_cases(tmp_path).cases
+    assert {case.patient for case in cases if case.side == "validation"} == {"P9", "P10"}
+    assert len({case.patient for case in cases}) == 6
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "code"),
+    [
+        ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "SamePatientSuspected"),
+        ("Meier.csv", "file,split\n10.png,0\n11.png,1\n", "SplitNotApplied"),
+        ("lists/val.txt", "10\n11\n", "SplitNotApplied"),
+        ("Meier_test.txt", "x/10.png y/10.png\n", "SplitNotApplied"),
+        ("test_notes.txt", "Drawn by two readers.\n", None),
+    ],
+)
+def test_patients_or_a_split_that_are_not_followed_get_a_warning(tmp_path, name, text, code):
+    lay_out(tmp_path, "x/{n}.png", "y/{n}.png")
+    (tmp_path / "lists").mkdir()
+    (tmp_path / name).write_text(text)
+    notices = find_cases(tmp_path).notices
+    assert [each.code for each in notices] == ([code] if code else [])
+    assert not any("Meier" in each.message + each.remedy for each in notices)
