@@ -51,22 +51,30 @@ def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, de
             if is_declared:
                 raise
             folder = with_unread_table(folder, table, index, refused)
+    for fault in candidates.faults:
+        folder = with_lost_columns(folder, fault.columns, fault)
     check_declared_columns(folder, description)
     return replace(folder, notices=tuple(dict.fromkeys(folder.notices)))
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
-    """Warn if a table that cannot be followed has the patients or sides that the cases lack.
+    """Warn of a table of the scans that cannot be followed. Any other may serve another purpose."""
+    if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
+        return folder
+    return with_lost_columns(folder, table.columns, refused)
 
-    Any other may serve another purpose.
-    """
-    if columns.columns_with(table, columns.PATIENT) and not any(case.patient for case in folder.cases):
+
+def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
+    """Warn if the columns of a faulty table have the patients or sides that the cases lack."""
+
+    def has(role: re.Pattern[str]) -> bool:
+        return any(columns.has_role(name, role) for name in names)
+
+    if has(columns.PATIENT) and not any(case.patient for case in folder.cases):
         code, lost = NoticeCode.SAME_PATIENT_SUSPECTED, "patients"
-    elif columns.columns_with(table, columns.SPLIT) and not any(case.side for case in folder.cases):
+    elif has(columns.SPLIT) and not any(case.side for case in folder.cases):
         code, lost = NoticeCode.SPLIT_NOT_APPLIED, "split"
     else:
-        return folder
-    if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
         return folder
     cause, _, remedy = refused.detail.partition("; ")
     message = f"a table with the {lost} of the cases is not used, because {cause}"

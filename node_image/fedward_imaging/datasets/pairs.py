@@ -15,7 +15,12 @@ from fedward_imaging.datasets.label_table import NoScanNamedError
 from fedward_imaging.datasets.mask_content import content_of, evenly, kinds_of, mask_kinds
 from fedward_imaging.datasets.masks import is_label_file
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.other_tables import check_declared_columns, with_unread_lists, with_unread_table
+from fedward_imaging.datasets.other_tables import (
+    check_declared_columns,
+    with_lost_columns,
+    with_unread_lists,
+    with_unread_table,
+)
 from fedward_imaging.datasets.pairing import find_partners
 from fedward_imaging.datasets.patient_folders import patient_level, with_folder_patients
 from fedward_imaging.datasets.patients import shared_folder_notices, with_common_patients
@@ -111,13 +116,15 @@ def _with_table(folder: Folder, root: Path, files: Sequence[Path], description: 
     index = RowIndex(root, folder.cases)
     ignored = () if description.tables or description.columns else (RefusedError,)
     choices: list[Sequence[Table]] = []
+    warned = folder
     with suppress(*ignored):
         candidates = find_tables(root, files, description, [])
+        for fault in candidates.faults:
+            warned = with_lost_columns(warned, fault.columns, fault)
         choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
         sided = [table for table in candidates.tables if table_side(root, table.path)]
         if not candidates.are_chosen and len(sided) > 1 and are_sides(root, [table.path for table in sided]):
             choices.insert(0, sided)
-    warned = folder
     for tables in choices:
         try:
             reading = read_rows(tables, index, {}, description)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,10 +27,12 @@ class Candidates:
 
     Attributes:
         are_chosen: by dataset.json or by their name, so they decide whatever they hold.
+        faults: why others cannot be read, whose header names scans.
     """
 
     tables: tuple[Table, ...]
     are_chosen: bool
+    faults: tuple[TableError, ...] = ()
 
 
 def has_table(files: Sequence[Path]) -> bool:
@@ -51,10 +52,18 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
     paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
     paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
     tables = []
+    faults = []
     for path in sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]:
-        with suppress(_UnrelatedError):
-            tables.append(_read_unless_unrelated(path, names, targets))
-    return Candidates(tuple(tables), are_chosen=False)
+        try:
+            tables.append(read_label_table(path, names))
+        except TableError as error:
+            if not set(map(class_name, targets)).isdisjoint(map(class_name, error.columns)):
+                raise
+            if any(columns.has_role(name, role) for name in error.columns for role in (columns.FILE, columns.CASE)):
+                faults.append(error)
+        except RefusedError:
+            continue  # nothing shows that it has labels
+    return Candidates(tuple(tables), are_chosen=False, faults=tuple(faults))
 
 
 def table_side(root: Path, path: Path) -> str | None:
@@ -75,21 +84,6 @@ def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], des
     names = [declared_name(table.path, description) for table in tables]
     choices = [*names[:4], names]
     raise competing("several tables name the scans and give classes", [setting("labelTable", each) for each in choices])
-
-
-class _UnrelatedError(Exception):
-    """A table cannot be read, and nothing shows that it has labels."""
-
-
-def _read_unless_unrelated(path: Path, names: Sequence[str], targets: Sequence[str]) -> Table:
-    try:
-        return read_label_table(path, names)
-    except TableError as error:
-        if set(map(class_name, targets)).isdisjoint(map(class_name, error.columns)):
-            raise _UnrelatedError from error
-        raise
-    except RefusedError as error:
-        raise _UnrelatedError from error
 
 
 def declared_name(path: Path, description: Description) -> str:

@@ -313,6 +313,7 @@ def test_numbered_classes_may_hold_the_same_numbered_patients(tmp_path):
     ("name", "text", "code"),
     [
         ("people.csv", "image,patient\ne00,A\ne01,A\ne00,B\n", "SamePatientSuspected"),
+        ("people.csv", "image,patient,note\ne00,A,small, round\ne01,A,\n", "SamePatientSuspected"),
         ("test_list.txt", "e00.png\ne01.png\n", "SplitNotApplied"),
     ],
 )

@@ -267,6 +267,7 @@ def test_a_table_for_each_side_gives_split_and_patients(tmp_path):
     ("name", "text", "code"),
     [
         ("Meier.csv", "file,patient\n10.png,A\n11.png,A\n10.png,B\n", "SamePatientSuspected"),
+        ("Meier.csv", "file,patient,note\n10.png,A,small, round\n11.png,A,\n", "SamePatientSuspected"),
         ("Meier.csv", "file,split\n10.png,0\n11.png,1\n", "SplitNotApplied"),
         ("lists/val.txt", "10\n11\n", "SplitNotApplied"),
         ("Meier_test.txt", "x/10.png y/10.png\n", "SplitNotApplied"),
