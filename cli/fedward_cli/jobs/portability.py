@@ -15,12 +15,13 @@ from fedward_protocol.plan import Script
 
 _LOCKED_MODULES = """
     PIL SimpleITK absl annotated_types anyio attr attrs cffi click cloudpickle contourpy cryptography cuda cycler
-    dateutil docs dp_accounting einops filelock fontTools fsspec functorch google grpc grpc_health h11 hf_xet
-    httpcore2 httpx2 huggingface_hub idna ignite imageio importlib_resources isympy jinja2 joblib kiwisolver
+    dateutil docs dp_accounting einops et_xmlfile filelock fontTools fsspec functorch google grpc grpc_health h11
+    hf_xet httpcore2 httpx2 huggingface_hub idna ignite imageio importlib_resources isympy jinja2 joblib kiwisolver
     lazy_loader markdown markupsafe matplotlib monai mpl_toolkits mpmath narwhals networkx nibabel nrrd numpy nvidia
-    packaging pandas prometheus_client pycparser pydantic pydantic_core pylab pyparsing safetensors scipy setuptools
-    six skimage sklearn sympy tensorboard tensorboard_data_server threadpoolctl tifffile timm torch torchgen
-    torchvision tqdm tree truststore typing_extensions typing_inspection tzdata werkzeug wrapt yaml zstandard
+    openpyxl packaging pandas prometheus_client pycparser pydantic pydantic_core pylab pyparsing safetensors scipy
+    setuptools six skimage sklearn sympy tensorboard tensorboard_data_server threadpoolctl tifffile timm torch
+    torchgen torchvision tqdm tree truststore typing_extensions typing_inspection tzdata werkzeug wrapt yaml
+    zstandard
 """
 TRAINER_MODULES = frozenset(
     {*_LOCKED_MODULES.split(), "fedward", "fedward_autoconfig", "fedward_imaging", "fedward_node", "fedward_protocol"}

@@ -48,7 +48,7 @@ class Inputs:
         """Print what each file is read as. An image that cannot be read gets a warning, as it has no result."""
         read = [str(group) for group in self.account.files if group.role is not Role.UNUSED]
         if self.dicom_files:
-            read.append(f"{self.dicom_files} of DICOM")
+            read.append(f"{self.dicom_files} DICOM file{'' if self.dicom_files == 1 else 's'}")
         typer.echo(printable(f"files: {', '.join(read)}"))
         for group in self.account.groups(Role.UNUSED):
             if group.why == Unused.FORMAT:

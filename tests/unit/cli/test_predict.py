@@ -138,7 +138,7 @@ def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
     assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
 
     printed = capsys.readouterr()
-    assert "files: 1 of scans (a.nii.gz)" in printed.out
+    assert "files: 1 scan file (a.nii.gz)" in printed.out
     assert "unused: 1 file taken for masks: masks/a.nii.gz" in printed.out
     assert "unused: 1 file of another kind: notes.pdf" in printed.out
     assert "warning: no result for 1 file in a format that is not read: photo.webp" in printed.err

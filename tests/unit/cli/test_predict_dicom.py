@@ -54,7 +54,7 @@ def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsy
     assert predict(model, "study", "nifti", "--out=out", "--rules=rules.yaml") == 0
     assert np.array_equal(label_map("out/study_series5.seg.dcm", series), voxels("out/a.nii.gz"))
     printed = capsys.readouterr().out
-    assert f"files: 2 of scans (nifti/*.nii.gz), {2 * len(series)} of DICOM" in printed
+    assert f"files: 2 scan files (nifti/*.nii.gz), {2 * len(series)} DICOM files" in printed
     assert "unused" not in printed
     seg = highdicom.seg.segread("out/study_series5.seg.dcm")
     assert [segment.SegmentLabel for segment in seg.SegmentSequence] == list(models.REGIONS)
