@@ -100,7 +100,8 @@ def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data()
         steps = sum(training.local_steps or training.local_epochs * epoch for epoch in epochs)
         return forward_flops(plan) * training.batch_size * steps * plan.rounds.count
 
-    reference = flops(site(cases=150), site(cases=70))
+    # A network that sees whole scans gets half of the budget.
+    reference = 2 * flops(site(cases=150), site(cases=70))
     large = [
         site((512, 512, 600), (0.7, 0.7, 1), cases=5000),
         site((320, 320, 20), (0.6, 0.6, 4), cases=30),
@@ -108,6 +109,7 @@ def test_quick_effort_costs_about_the_same_for_any_data_and_less_for_tiny_data()
     ]
     for each in large:
         assert 0.4 < flops(each, each) / reference < 1.5
-    assert flops(site((16, 16, 16), cases=6)) < reference / 20
-    slices = [flops(each, each, network="ResNetUNet") for each in large]
-    assert max(slices) < 1.5 * min(slices)
+    assert flops(site((16, 16, 16), cases=6)) < reference / 40
+    for network in ("ResNetUNet", "MobileNetUNet"):
+        slices = [flops(each, each, network=network) for each in large]
+        assert max(slices) < 1.5 * min(slices)

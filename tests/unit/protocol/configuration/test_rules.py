@@ -137,8 +137,10 @@ def test_the_patch_follows_spacing_memory_and_batch_size():
 
 def test_quick_effort_coarsens_only_large_scans():
     assert plan_for(site(), effort="quick").training.spacing == (1, 1, 1)
-    training = plan_for(CT, effort="quick").training
-    assert all(np.multiply(training.patch, training.spacing) > np.divide(CT.extent, 3))
+    slices = plan_for(CT, effort="quick").training
+    assert np.multiply(slices.patch, slices.spacing) == pytest.approx([*CT.extent[:2], CT.spacing[2]])
+    crops = plan_for(CT, effort="quick", model={"network": {"name": "DynUNet"}}).training
+    assert all(np.multiply(crops.patch, crops.spacing) > np.divide(CT.extent, 3))
 
 
 @pytest.mark.parametrize("effort", ["quick", "full"])
