@@ -3,7 +3,6 @@
 import gzip
 import itertools
 import locale
-import tracemalloc
 from pathlib import Path
 
 import nibabel
@@ -14,6 +13,7 @@ import SimpleITK
 import tifffile
 from PIL import Image
 from scipy.spatial.transform import Rotation
+from tests.unit.memory import peak_memory
 
 from fedward_imaging.datasets.unlabelled import find_scans, read_images
 from fedward_imaging.io.reading import companions, read_file
@@ -152,18 +152,20 @@ def test_a_coronal_slice_is_a_2d_image(tmp_path):
     assert np.array_equal(nibabel.load(tmp_path / "out.nii").dataobj, PIXELS)
 
 
+def memory_of_refusing(path, detail):
+    def refuse():
+        with pytest.raises(RefusedError, match=detail):
+            read_file(path)
+
+    return peak_memory(refuse)
+
+
 @pytest.mark.parametrize(("side", "detail"), [(800, "cut short"), (2000, "limit is 2,147,483,648")])
 def test_an_oversized_header_takes_no_memory(side, detail, tmp_path):
     header = nibabel.Nifti1Header()
     header.set_data_shape((side,) * 3)
     (tmp_path / "a.nii.gz").write_bytes(gzip.compress(header.binaryblock + bytes(4000)))
-    tracemalloc.start()
-    try:
-        with pytest.raises(RefusedError, match=detail):
-            read_file(tmp_path / "a.nii.gz")
-        assert tracemalloc.get_traced_memory()[1] < 10e6
-    finally:
-        tracemalloc.stop()
+    assert memory_of_refusing(tmp_path / "a.nii.gz", detail) < 10e6
 
 
 def test_a_changed_bit_in_a_compressed_file_is_noticed(tmp_path):
@@ -203,12 +205,7 @@ def test_nrrd_is_not_unpacked_beyond_its_declared_size(name, encoding, tmp_path)
     assert np.array_equal(read_file(path).values[..., 0], VOXELS)
     nrrd.write(str(path), np.zeros((256, 256, 256), np.uint8), {"encoding": encoding}, compression_level=1)
     path.write_bytes(path.read_bytes().replace(b"256 256 256", b"4 4 4"))
-    tracemalloc.start()
-    with pytest.raises(RefusedError, match="damaged"):
-        read_file(path)
-    _, peak = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
-    assert peak < 8 << 20
+    assert memory_of_refusing(path, "damaged") < 8 << 20
 
 
 def test_reading_vtk_keeps_the_encoding_of_text_files(tmp_path):

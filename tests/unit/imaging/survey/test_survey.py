@@ -1,13 +1,13 @@
 """Statistics of a site, its warnings, and the differences between sites."""
 
 import os
-import tracemalloc
 from pathlib import Path
 
 import nibabel
 import numpy as np
 import pytest
 from tests.unit.imaging.survey.sites import NAMES, brats, liver, masks, site
+from tests.unit.memory import peak_memory
 
 from fedward_imaging.datasets.dataset import inspect
 from fedward_imaging.survey import survey
@@ -83,13 +83,10 @@ def test_no_count_reveals_the_one_patient_without_a_label_or_with_two_pieces(tmp
 def test_no_scan_stays_in_memory(tmp_path):
     mask = liver().repeat(4, axis=0).repeat(4, axis=2)
     peaks = []
-    for count in (2, 2, 12):  # the first survey also imports modules
+    for count in (2, 12):
         site(tmp_path, [f"case_{number}" for number in range(count)], mask)
-        tracemalloc.start()
-        survey(tmp_path)
-        peaks.append(tracemalloc.get_traced_memory()[1])
-        tracemalloc.stop()
-    assert peaks[2] < 1.3 * peaks[1]
+        peaks.append(peak_memory(lambda: survey(tmp_path)))
+    assert peaks[1] < 1.3 * peaks[0]
 
 
 @pytest.mark.parametrize("axis", [0, 1, 2])

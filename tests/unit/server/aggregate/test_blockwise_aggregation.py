@@ -1,9 +1,8 @@
 """The driver over real files: bit-identical whatever the order and the blocks, atomic, and bounded in memory."""
 
-import tracemalloc
-
 import numpy as np
 import pytest
+from tests.unit.memory import peak_memory
 from tests.unit.server.aggregate.conftest import ALL_RULES
 
 from fedward_protocol.files import digest_file
@@ -168,8 +167,6 @@ def test_memory_depends_on_neither_sites_nor_model(rule, tmp_path):
     write_tensors(tmp_path / "update", {"w": np.ones(elements, np.float32)})
     model, update = TensorFile(tmp_path / "model"), TensorFile(tmp_path / "update")
     contributions = [Update(f"site-{number:03}", update, 1) for number in range(64)]
-    tracemalloc.start()
-    aggregate(rule, contributions, model, (), tmp_path / "next", moment_paths(rule, tmp_path))
-    _, peak = tracemalloc.get_traced_memory()
-    tracemalloc.stop()
+    moments = moment_paths(rule, tmp_path)
+    peak = peak_memory(lambda: aggregate(rule, contributions, model, (), tmp_path / "next", moments))
     assert peak < 20 << 20  # the updates together are 256 MB
