@@ -19,14 +19,13 @@ def end_inspection(federation, north, report):
     pod = wait_until(
         "an inspection with statistics",
         lambda: the_pod(federation.hospital, north, "inspection"),
-        is_it=lambda pod: "initContainers" in pod["spec"],
+        is_it=lambda pod: len(pod["spec"]["containers"]) > 1,
     )
-    containers = pod["spec"]["initContainers"] + pod["spec"]["containers"]
-    *first, last = (
+    statuses = [
         container(pod, terminated={"exitCode": 0, "message": part})[0] | {"name": each["name"]}
-        for each, part in zip(containers, report.parts(), strict=True)
-    )
-    set_status(federation.hospital, pod, phase="Succeeded", initContainerStatuses=first, containerStatuses=[last])
+        for each, part in zip(pod["spec"]["containers"], report.parts(), strict=True)
+    ]
+    set_status(federation.hospital, pod, phase="Succeeded", containerStatuses=statuses)
 
 
 def test_an_automatic_job_starts_when_the_statistics_arrive_and_keeps_its_plan(federation):

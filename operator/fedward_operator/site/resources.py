@@ -38,8 +38,31 @@ REFUSED = 4
 INSPECTION = "inspection"
 """Component of the pods that inspect datasets."""
 
-_COPY_PART = "import os, shutil, sys; os.path.exists(sys.argv[1]) and shutil.copyfile(*sys.argv[1:])"
-"""Not a subcommand, so that it works in trainer images of every version."""
+# These scripts are not subcommands, so that they work in trainer images of every version.
+_INSPECT_WITH_LOCK = """\
+import fcntl, os, sys
+path, *arguments = sys.argv[1:]
+lock = os.open(path + ".new", os.O_CREAT | os.O_RDWR)
+fcntl.flock(lock, fcntl.LOCK_EX)
+os.rename(path + ".new", path)
+os.set_inheritable(lock, True)
+os.execv(sys.executable, [sys.executable, "-m", "fedward_node.trainer", *arguments])
+"""
+"""Holds a lock until the inspection ends. Unlike a marker file, it also signals an inspection that was killed."""
+_COPY_PART = """\
+import fcntl, os, shutil, sys, time
+path, part, message = sys.argv[1:]
+deadline = time.monotonic() + 600
+while not os.path.exists(path):
+    if time.monotonic() > deadline:
+        sys.exit("the inspection has not started")
+    time.sleep(0.2)
+fcntl.flock(os.open(path, os.O_RDONLY), fcntl.LOCK_SH)
+if os.path.exists(part):
+    shutil.copyfile(part, message)
+"""
+"""Waits for that lock, and then copies a part of the report into its container's termination message."""
+_COPIER_RESOURCES = {"cpu": "50m", "memory": "64Mi"}
 
 _CORES_PER_GPU = 2
 """Reserved if neither job nor policy names any. More might not fit beside the gateway on a GPU node with four cores."""
@@ -353,16 +376,15 @@ def _network_policy(name: str, component: str, egress: Sequence[Manifest], setti
 def inspection_job(
     owner: PolicyView, policy: SitePolicySpec, dataset: Dataset, basis: str, settings: SiteSettings
 ) -> Manifest:
-    *first, last = _inspection_containers(dataset, dataset.min_cases(policy.privacy.min_cases), settings)
+    containers = _inspection_containers(dataset, dataset.min_cases(policy.privacy.min_cases), settings)
     volumes = [{"name": "data", **_data_volume(dataset.volume)}]
-    if first:
+    if len(containers) > 1:
         volumes.append({"name": "report", "emptyDir": {}})
     labels = {naming.LABEL_COMPONENT: INSPECTION, naming.LABEL_DATASET: dataset.name, naming.LABEL_BASIS: basis}
     pod = restricted_pod(
         settings.pod_template,
         labels,
-        init_containers=first,
-        containers=[last],
+        containers=containers,
         volumes=volumes,
         supplemental_groups=dataset.supplemental_groups,
     )
@@ -386,7 +408,10 @@ def inspection_job(
 
 
 def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSettings) -> list[Manifest]:
-    """Return containers that run one after the other; their termination messages together are the report."""
+    """Return the containers whose termination messages together are the report.
+
+    None is an init container: a pod is not ready while one runs, and Kueue evicts a pod that is not ready for long.
+    """
     container = restricted_container(
         INSPECTION,
         settings.trainer_image,
@@ -399,9 +424,15 @@ def _inspection_containers(dataset: Dataset, min_cases: int, settings: SiteSetti
         return [container]
     container["env"].append({"name": PARTS_VARIABLE, "value": "/report"})
     container["volumeMounts"].append(mount("report"))
+    lock = "/report/lock"
+    container["command"] = ["tini", "--", "python3.11", "-c", _INSPECT_WITH_LOCK, lock]
     containers = [container]
     for number in range(1, REPORT_PARTS):
-        paths = [f"/report/{number}", "/dev/termination-log"]
-        part = restricted_container(f"report-{number}", settings.trainer_image, paths, [mount("report", read=True)])
-        containers.append(part | {"command": ["python3.11", "-c", _COPY_PART], "terminationMessagePolicy": "File"})
+        paths = [lock, f"/report/{number}", "/dev/termination-log"]
+        copier = restricted_container(f"report-{number}", settings.trainer_image, paths, [mount("report", read=True)])
+        copier["command"] = ["python3.11", "-S", "-c", _COPY_PART]
+        copier["terminationMessagePolicy"] = "File"
+        # With the chart's defaults, the pod would reserve the inspection's resources three times.
+        copier["resources"] = {"requests": dict(_COPIER_RESOURCES), "limits": dict(_COPIER_RESOURCES)}
+        containers.append(copier)
     return containers

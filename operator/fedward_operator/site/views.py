@@ -121,7 +121,7 @@ def view_inspection_pod(item: Object) -> PodView:
     messages = [state["terminated"].get("message", "") for state in states if "terminated" in state]
     pod = view_pod(item)
     is_whole = len(messages) == len(states) or pod.phase in ("Succeeded", "Failed")
-    # With statistics the inspection is an init container, during which a pod is still pending.
+    # An inspection that an operator of 0.3 started may be an init container, during which a pod is still pending.
     has_started = any("running" in state or "terminated" in state for state in states)
     phase = "Running" if pod.phase == "Pending" and has_started else pod.phase
     return replace(pod, owner=pod.controller, phase=phase, report="".join(messages) if is_whole else "")

@@ -2,8 +2,11 @@
 
 import subprocess
 import sys
+from dataclasses import replace
+from pathlib import Path
 
 import pytest
+from hack.kube.waiting import wait_until
 from tests.unit.imaging.survey.sites import liver, site
 from tests.unit.node.trainer.brats_folders import brats
 from tests.unit.operator.made_up_statistics import statistics
@@ -59,7 +62,8 @@ def test_a_warning_that_only_a_few_cases_lack_is_not_shared():
 def containers(spec):
     job = resources.inspection_job(view_policy(resource("policy", spec)), spec, spec.datasets[0], "0" * 32, SETTINGS)
     pod = job["spec"]["template"]["spec"]
-    return pod["initContainers"] + pod["containers"]
+    assert not pod["initContainers"], "the pod would not be ready meanwhile, so Kueue would evict it"
+    return pod["containers"]
 
 
 @pytest.mark.parametrize(
@@ -91,14 +95,45 @@ def test_an_earlier_operator_can_read_the_report(tmp_path):
     assert (tmp_path / "message").read_text() == '{"cases":2,"labelled":2,"complete":2,"problems":{}}'
 
 
-def test_further_containers_pass_on_the_parts_that_exist(tmp_path):
-    (tmp_path / "1").write_text("second part")
-    for container, expected in zip(containers(sharing())[1:], ("second part", ""), strict=True):
-        message = tmp_path / container["name"]
-        message.touch()
-        part = container["args"][0].replace("/report", str(tmp_path))
-        subprocess.run([sys.executable, *container["command"][1:], part, message], check=True)
-        assert message.read_text() == expected
+def start(container, folder):
+    """Run a container's command on this machine, with `folder` as its volume and a stand-in for the image's trainer."""
+    words = [*container["command"], *container["args"]]
+    words = words[words.index("python3.11") + 1 :]
+    for path, local in (("/report", folder), ("/dev/termination-log", folder / container["name"])):
+        words = [word.replace(path, str(local)) for word in words]
+    (folder / container["name"]).touch()
+    return subprocess.Popen([sys.executable, *words], cwd=folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+
+def is_blocked_by_a_lock(process):
+    return any("->" in line and f" {process.pid} " in line for line in Path("/proc/locks").read_text().splitlines())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc/locks")
+@pytest.mark.parametrize(("is_killed", "expected"), [(False, "inspect --data /data --format auto"), (True, "")])
+def test_further_containers_wait_for_the_inspection_and_pass_on_its_parts(tmp_path, is_killed, expected):
+    (tmp_path / "fedward_node").mkdir()
+    (tmp_path / "fedward_node/__init__.py").touch()
+    trainer = "import sys; sys.stdin.read(); open('1', 'w').write(' '.join(sys.argv[1:]))"
+    (tmp_path / "fedward_node/trainer.py").write_text(trainer)
+    first, second, third = containers(sharing())
+
+    with start(second, tmp_path) as early, start(first, tmp_path) as inspection, start(third, tmp_path) as late:
+        wait_until("both wait", lambda: is_blocked_by_a_lock(early) and is_blocked_by_a_lock(late))
+        if is_killed:
+            inspection.kill()
+        inspection.stdin.close()
+
+    assert (early.returncode, late.returncode) == (0, 0)
+    assert [(tmp_path / name).read_text() for name in ("report-1", "report-2")] == [expected, ""]
+
+
+def test_further_containers_do_not_reserve_the_resources_of_the_inspection_again():
+    default = {"resources": {"requests": {"cpu": "4"}}}
+    spec, settings = sharing(), replace(SETTINGS, pod_template={"spec": {"containers": [default]}})
+    job = resources.inspection_job(view_policy(resource("policy", spec)), spec, spec.datasets[0], "0" * 32, settings)
+    cores = [each["resources"]["requests"]["cpu"] for each in job["spec"]["template"]["spec"]["containers"]]
+    assert cores == ["4", "50m", "50m"]
 
 
 def test_a_pod_between_its_containers_has_started_but_has_no_report_yet():
