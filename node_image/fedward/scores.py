@@ -13,14 +13,18 @@ import numpy as np
 from fedward.splits import identifiers
 from fedward_protocol.plan.evaluation import AUC, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.estimates.histograms import Histogram, histograms
+from fedward_protocol.scores.estimates.histograms import Histogram, histograms_of
 from fedward_protocol.scores.estimates.predictions import Predictions, by_class
 from fedward_protocol.scores.estimates.roc import pooled_auc
 
 
 @dataclass(frozen=True)
 class CaseScores:
-    """One evaluation. Each list but `classes` has an entry for each case; the last three are a classifier's."""
+    """One evaluation. Each list but `classes` has an entry for each case; all after `values` are a classifier's.
+
+    The trainer agent sets the last two for the built-in task, by class: whether it is predicted for each case, and from
+    which probability, or None if it must be the most probable.
+    """
 
     cases: list[str]
     patients: list[str]
@@ -28,10 +32,12 @@ class CaseScores:
     probabilities: list[Any] | None = None
     labels: list[Any] | None = None
     classes: list[str] | None = None
+    decisions: dict[str, list[bool]] | None = None
+    thresholds: dict[str, float | None] | None = None
 
     def to_json(self) -> str:
         """Serialise the scores."""
-        return json.dumps(vars(self))
+        return json.dumps({name: value for name, value in vars(self).items() if value is not None})
 
     @classmethod
     def from_json(cls, text: str | bytes) -> CaseScores:
@@ -40,15 +46,23 @@ class CaseScores:
 
     def histograms(self) -> dict[str, Histogram]:
         """Return a classifier's histogram of each class."""
-        if not (self.probabilities and self.labels):
-            return {}
-        return histograms(self.probabilities, self.labels, self.patients, self.classes)
+        numbers: dict[str, int] = {}
+        patients = np.array([numbers.setdefault(patient, len(numbers)) for patient in self.patients], np.int64)
+        found = histograms_of(
+            {name: replace(each, patients=patients[each.patients]) for name, each in self.predictions().items()}
+        )
+        for name, threshold in (self.thresholds or {}).items():
+            found[name] = replace(found[name], threshold=threshold, is_most_probable=threshold is None)
+        return found
 
     def predictions(self) -> dict[str, Predictions]:
         """Return a classifier's predictions of each class, with the positions of the cases as their `patients`."""
         if not (self.probabilities and self.labels):
             return {}
-        return by_class(self.probabilities, self.labels, None, self.classes)
+        found = by_class(self.probabilities, self.labels, None, self.classes)
+        for name, is_predicted in (self.decisions or {}).items():
+            found[name] = replace(found[name], is_predicted=np.array(is_predicted)[found[name].patients])
+        return found
 
 
 class Scores(dict[str, Any]):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
@@ -120,6 +120,12 @@ def thresholds_by_target(data: Data, thresholds: Mapping[str, float]) -> dict[in
     classes = classes_of(data)
     scored = [each for each in scored_classes(data.targets or ()) if len(classes[each.target]) == 2]
     return {each.target: thresholds[each.key] for each in scored if each.key in thresholds}
+
+
+def predicted_class(probabilities: Iterable[float], threshold: float | None) -> int:
+    """Return the position of a target's predicted class: the second from a threshold on, or else the most probable."""
+    values = list(probabilities)
+    return values.index(max(values)) if threshold is None else int(values[1] >= threshold)
 
 
 def given_thresholds(data: Data) -> dict[str, float]:

@@ -198,7 +198,9 @@ def _test_instruction(state: JobState, site: str, best: events.Model) -> pb.Eval
     contributed = _contributed_round(state, site)
     if contributed is not None and state.best_parts is not None:
         contributed = state.best_parts.get(site, 0)
-    instruction = pb.Evaluate(model=model_ref(best), contributed_round=contributed, test=True)
+    instruction = pb.Evaluate(
+        model=model_ref(best), contributed_round=contributed, test=True, thresholds=state.thresholds
+    )
     if state.plan.evaluation.train_alone and state.initial is not None and not state.plan.is_external(site):
         instruction.initial.CopyFrom(model_ref(state.initial))
     return instruction

@@ -95,7 +95,7 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         parts["moments"] = "sums for confidence intervals"
     # Segmentation sends none, but the gateway would let them pass.
     if allowance.most_classes:
-        parts["histograms"] = "of a classifier, histograms"
+        parts["histograms"] = "of a classifier, histograms and numbers of right decisions"
     content = "; ".join(parts.values())
     # The gateway counts models. It cannot tell whether foreign code sends the same scores of one again.
     again = "; it can resend" if account.is_foreign else ""

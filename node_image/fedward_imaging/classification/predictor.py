@@ -92,9 +92,7 @@ class Predictor:
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]
         predicted = []
         for target, classes in enumerate(classifier.classes_of(self._plan.data)):
-            own = probabilities[target]
-            position = own[1] >= self._thresholds[target] if target in self._thresholds else own.argmax()
-            predicted.append(classes[int(position)])
+            predicted.append(classes[classifier.predicted_class(probabilities[target], self._thresholds.get(target))])
         return Prediction(predicted, [each.tolist() for each in probabilities], warnings)
 
 

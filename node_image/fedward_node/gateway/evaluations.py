@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import astuple
 from pathlib import Path
@@ -163,10 +164,7 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
     facts: dict[str, JsonValue] = {
         "moments": {name: list(astuple(each)) for name, each in found.moments.items()},
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
-        "histograms": {
-            name: {"positive": _group_facts(each.positive), "negative": _group_facts(each.negative), "auc": each.auc}
-            for name, each in found.histograms.items()
-        },
+        "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
     }
     if found.noisy:
         facts["noisy"] = {"means": _noisy_facts(found.noisy.means), "classes": _noisy_facts(found.noisy.classes)}
@@ -177,6 +175,19 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
 
 def _noisy_facts(sums: Mapping[str, NoisySums]) -> JsonValue:
     return {name: {"values": list(each.values), "deviation": each.deviation} for name, each in sums.items()}
+
+
+def _histogram_facts(histogram: Histogram) -> JsonValue:
+    facts: dict[str, JsonValue] = {
+        "positive": _group_facts(histogram.positive),
+        "negative": _group_facts(histogram.negative),
+        "auc": histogram.auc,
+    }
+    if histogram.threshold is not None:
+        facts["threshold"] = histogram.threshold
+    if histogram.is_most_probable:
+        facts["is_most_probable"] = True
+    return facts
 
 
 def _group_facts(group: Group) -> JsonValue:
@@ -192,7 +203,7 @@ class Splits:
         self._quota = Quota(state)
 
     def allow(self, evaluation: pb.Evaluation, token: JobToken, plan: Plan) -> bool:
-        """Return whether an evaluation may leave; a test only of the first model that was tested."""
+        """Return whether an evaluation may leave; a test only of the first model, at the first thresholds."""
         allowance = Allowance.of_token(token, plan)
         if not evaluation.test:
             return allowance.has_updates and self._quota.take_validation(token, plan, evaluation.model_digest)
@@ -201,4 +212,15 @@ class Splits:
         record = self._folder / token.plan_digest
         if not record.exists():
             write_file(record, evaluation.model_digest.hex())
-        return record.read_text() == evaluation.model_digest.hex()
+        return record.read_text() == evaluation.model_digest.hex() and self._has_first_thresholds(evaluation, token)
+
+    def _has_first_thresholds(self, test: pb.Evaluation, token: JobToken) -> bool:
+        """Counts at two thresholds would differ by the few patients between them."""
+        histograms = Summaries.read(test.summaries).histograms
+        thresholds = {name: each.threshold for name, each in histograms.items() if each != _WITHHELD}
+        record = self._folder / f"{token.plan_digest}.thresholds"
+        first = json.loads(record.read_text()) if record.exists() else {}
+        if not thresholds.keys() <= first.keys():
+            first = thresholds | first
+            write_file(record, json.dumps(first))
+        return thresholds.items() <= first.items()

@@ -135,7 +135,7 @@ class Outgoing:
             _log.warning("dropped an evaluation that the hub did not request")
             return None
         if not self._splits.allow(evaluation, self._token, self._plan):
-            _log.warning("dropped an evaluation that the plan does not include, or the test of a second model")
+            _log.warning("dropped an evaluation that the plan does not include, or a second, different test")
             return None
         self._request = None
         spent = {}

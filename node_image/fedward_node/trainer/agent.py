@@ -214,8 +214,10 @@ class Agent:
     async def _finish(self, finish: pb.Finish) -> None:
         """Hand over the site's own files while the session is open, which keeps the hub from removing this pod."""
         digest = finish.model.digest
-        table = await asyncio.to_thread(self._evaluations.write_table, digest)
-        evaluations = {"validation": self._state.evaluation(digest), "test": self._evaluations.test(digest)}
+        table = await asyncio.to_thread(self._evaluations.write_table, digest, finish.thresholds)
+        validation = self._state.evaluation(digest)
+        validation = await asyncio.to_thread(self._evaluations.at_thresholds, validation, finish.thresholds)
+        evaluations = {"validation": validation, "test": self._evaluations.test(digest)}
         await self._handover.run(finish, evaluations, table)
 
     async def _follow(self, instruction: Instruction) -> None:
@@ -328,7 +330,9 @@ class Agent:
             model = await self._fetch(ref, ref.round)
             contributed = self._contributed_round(instruction)
             result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
-            test = await asyncio.to_thread(self._evaluations.summarise, ref, result, is_test=True)
+            test = await asyncio.to_thread(
+                self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
+            )
             self._evaluations.store_test(test)
         if self._plan.evaluation.train_alone and instruction.HasField("initial") and not test.summaries.gains:
             await self._add_gains(test, instruction.initial)

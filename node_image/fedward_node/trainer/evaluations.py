@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import logging
+import math
 from collections.abc import Container, Mapping, Sequence
 from pathlib import Path
 
@@ -11,10 +12,11 @@ import numpy as np
 
 from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
+from fedward_node.trainer.decisions import decided
 from fedward_node.trainer.program import Result
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
-from fedward_protocol.plan.evaluation import AUC, metric_name
+from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.means import Moments, summarise
@@ -40,8 +42,15 @@ class Evaluations:
         self._scores = state / "scores" / metric_name(plan.job.uid)
         self._tests = state / plan.digest().hex()[:16] / "tests"
 
-    def summarise(self, model: pb.ModelRef, result: Result, *, is_test: bool = False) -> pb.Evaluation:
-        """Store a result's single cases, and return what is sent of it."""
+    def summarise(
+        self,
+        model: pb.ModelRef,
+        result: Result,
+        *,
+        is_test: bool = False,
+        thresholds: Mapping[str, float] | None = None,
+    ) -> pb.Evaluation:
+        """Store a result's single cases, and return what is sent of it; a classifier decides at `thresholds`."""
         evaluation = pb.Evaluation(
             round=model.round,
             model_digest=model.digest,
@@ -49,7 +58,9 @@ class Evaluations:
             evaluate_seconds=result.evaluate_s,
             test=is_test,
         )
-        if (scores := result.scores) is not None:
+        if result.scores is not None:
+            scores = decided(result.scores, self._plan, thresholds or {})
+            _count_accuracy(evaluation, scores)
             path = self._path(model.digest, "test" if is_test else "validation")
             write_file(path, gzip.compress(scores.to_json().encode(), compresslevel=1))
             if self._plan.evaluation.noise:
@@ -74,10 +85,19 @@ class Evaluations:
         """Store a test, so that it is not repeated."""
         write_file(self._tests / f"{evaluation.model_digest.hex()}.pb", evaluation.SerializeToString())
 
-    def write_table(self, model_digest: bytes) -> Path | None:
+    def at_thresholds(self, validation: pb.Evaluation | None, thresholds: Mapping[str, float]) -> pb.Evaluation | None:
+        """Return a validation with the accuracy at the thresholds that were chosen after it. It stays at the site."""
+        scores = self.scores(validation.model_digest, "validation") if validation is not None else None
+        if validation is None or scores is None:
+            return validation
+        recounted = pb.Evaluation(metrics=validation.metrics)
+        _count_accuracy(recounted, decided(scores, self._plan, thresholds))
+        return recounted
+
+    def write_table(self, model_digest: bytes, thresholds: Mapping[str, float]) -> Path | None:
         """Write the table of the delivered model's single cases; None if there are none."""
         found = {split: self.scores(model_digest, split) for split in ("validation", "test")}
-        splits = {split: scores for split, scores in found.items() if scores and scores.cases}
+        splits = {split: decided(each, self._plan, thresholds) for split, each in found.items() if each and each.cases}
         if not splits:
             self._table.unlink(missing_ok=True)
             return None
@@ -86,6 +106,12 @@ class Evaluations:
 
     def _path(self, model_digest: bytes, split: str) -> Path:
         return self._scores / f"{model_digest.hex()}.{split}.json.gz"
+
+
+def _count_accuracy(evaluation: pb.Evaluation, scores: CaseScores) -> None:
+    if scores.decisions is not None:
+        correct = [each for each in scores.values[ACCURACY] if not math.isnan(each)]
+        evaluation.metrics[ACCURACY].CopyFrom(pb.MeanMetric(sum=sum(correct), count=len(correct)))
 
 
 def single_cases(scores: CaseScores, metrics: Container[str]) -> pb.SingleCases:
@@ -122,6 +148,9 @@ def gains(federated: CaseScores, alone: CaseScores, metrics: Container[str]) -> 
         for name, values in federated.values.items()
         if name in alone.values
     }
+    if any(threshold is not None for threshold in (federated.thresholds or {}).values()):
+        # The model trained alone has no threshold, so the difference would compare two decision rules.
+        differences.pop(ACCURACY, None)
     found = _moments(differences, federated.patients, metrics)
     if AUC in metrics and federated.probabilities and federated.labels and alone.probabilities:
         paired = [alone.probabilities[position] for position in order]

@@ -20,6 +20,7 @@ SCORE_EPSILONS = (0.01, 100.0)
 """The least and the largest ε of noisy scores."""
 MOST_SCORE_DELTA = 1e-4
 
+ACCURACY = "accuracy"
 AUC = "auc"
 """The metric that the hub computes from the sites' histograms."""
 

@@ -87,7 +87,8 @@ def _noisy(messages: Mapping[str, pb.NoisySums]) -> dict[str, NoisySums]:
 
 def _histogram(message: pb.Histogram) -> Histogram:
     auc = message.auc if message.HasField("auc") else None
-    return Histogram(_group(message.positive), _group(message.negative), auc)
+    threshold = message.threshold if message.HasField("threshold") else None
+    return Histogram(_group(message.positive), _group(message.negative), auc, threshold, message.is_most_probable)
 
 
 def _group(message: pb.Histogram.Group) -> Group:

@@ -482,7 +482,13 @@ class Histogram(_message.Message):
     POSITIVE_FIELD_NUMBER: _builtins.int
     NEGATIVE_FIELD_NUMBER: _builtins.int
     AUC_FIELD_NUMBER: _builtins.int
+    THRESHOLD_FIELD_NUMBER: _builtins.int
+    IS_MOST_PROBABLE_FIELD_NUMBER: _builtins.int
     auc: _builtins.float
+    threshold: _builtins.float
+    """The rule behind `correct`, if the built-in task states it: a case is predicted from this probability upwards,"""
+    is_most_probable: _builtins.bool
+    """or if the class is the most probable of its target"""
     @_builtins.property
     def positive(self) -> Global___Histogram.Group: ...
     @_builtins.property
@@ -493,14 +499,21 @@ class Histogram(_message.Message):
         positive: Global___Histogram.Group | None = ...,
         negative: Global___Histogram.Group | None = ...,
         auc: _builtins.float | None = ...,
+        threshold: _builtins.float | None = ...,
+        is_most_probable: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "negative", b"negative", "positive", b"positive"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "_threshold", b"_threshold", "auc", b"auc", "negative", b"negative", "positive", b"positive", "threshold", b"threshold"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "negative", b"negative", "positive", b"positive"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "_threshold", b"_threshold", "auc", b"auc", "is_most_probable", b"is_most_probable", "negative", b"negative", "positive", b"positive", "threshold", b"threshold"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__auc: _TypeAlias = _typing.Literal["auc"]  # noqa: Y015
     _WhichOneofArgType__auc: _TypeAlias = _typing.Literal["_auc", b"_auc"]  # noqa: Y015
+    _WhichOneofReturnType__threshold: _TypeAlias = _typing.Literal["threshold"]  # noqa: Y015
+    _WhichOneofArgType__threshold: _TypeAlias = _typing.Literal["_threshold", b"_threshold"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__auc) -> _WhichOneofReturnType__auc | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__threshold) -> _WhichOneofReturnType__threshold | None: ...
 
 Global___Histogram: _TypeAlias = Histogram  # noqa: Y015
 
@@ -998,10 +1011,31 @@ Global___Train: _TypeAlias = Train  # noqa: Y015
 class Evaluate(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class ThresholdsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.float
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.float = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     MODEL_FIELD_NUMBER: _builtins.int
     CONTRIBUTED_ROUND_FIELD_NUMBER: _builtins.int
     TEST_FIELD_NUMBER: _builtins.int
     INITIAL_FIELD_NUMBER: _builtins.int
+    THRESHOLDS_FIELD_NUMBER: _builtins.int
     contributed_round: _builtins.int
     """as in Train"""
     test: _builtins.bool
@@ -1012,6 +1046,10 @@ class Evaluate(_message.Message):
     def initial(self) -> Global___ModelRef:
         """with evaluation.trainAlone: the model from which the site trains alone"""
 
+    @_builtins.property
+    def thresholds(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+        """with `test`: as in JobStatus; the site counts its decisions at them"""
+
     def __init__(
         self,
         *,
@@ -1019,10 +1057,11 @@ class Evaluate(_message.Message):
         contributed_round: _builtins.int | None = ...,
         test: _builtins.bool = ...,
         initial: Global___ModelRef | None = ...,
+        thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "test", b"test"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round", "contributed_round", b"contributed_round", "initial", b"initial", "model", b"model", "test", b"test", "thresholds", b"thresholds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__contributed_round: _TypeAlias = _typing.Literal["contributed_round"]  # noqa: Y015
     _WhichOneofArgType__contributed_round: _TypeAlias = _typing.Literal["_contributed_round", b"_contributed_round"]  # noqa: Y015

@@ -32,9 +32,10 @@ def classified(probabilities, labels, patients=None):
     return fedward.classification(probabilities, labels, cases=cases, patients=patients or cases, classes=["malignant"])
 
 
-def trainers_evaluation(site, scores, model=MODEL, *, test=False):
+def trainers_evaluation(site, scores, model=MODEL, *, test=False, thresholds=None):
     result = SimpleNamespace(metrics=dict(scores), evaluate_s=1.5, scores=scores.single)
-    return Evaluations(site.folder / "trainer", site.plan).summarise(model, result, is_test=test)
+    evaluations = Evaluations(site.folder / "trainer", site.plan)
+    return evaluations.summarise(model, result, is_test=test, thresholds=thresholds)
 
 
 async def released(site, evaluation, /, **token):

@@ -7,7 +7,7 @@ their squares, but no edges, because an edge would be one patient's score.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
@@ -88,11 +88,20 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """One class against the rest at one site. `auc` is the site's own, from the exact scores."""
+    """One class against the rest at one site.
+
+    Attributes:
+        auc: the site's own, from the exact scores.
+        threshold: the groups' `correct` counts a case as predicted from this probability upwards.
+        is_most_probable: it does so if the class is the most probable of its target. Only the built-in task states
+            either rule, and only since version 0.4.
+    """
 
     positive: Group = Group()
     negative: Group = Group()
     auc: float | None = None
+    threshold: float | None = None
+    is_most_probable: bool = False
 
     def check(self) -> None:
         """Raise ValueError if no scores give this histogram."""
@@ -100,6 +109,8 @@ class Histogram:
         self.negative.check()
         if self.auc is not None and not (0 <= self.auc <= 1 and self.positive.cells and self.negative.cells):
             raise ValueError("a histogram has an impossible AUC")
+        if self.threshold is not None and not 0 <= self.threshold <= 1:
+            raise ValueError("a histogram has a threshold that is no probability")
 
 
 def histograms(
@@ -119,7 +130,11 @@ def histograms(
     Raises:
         ValueError: the arguments do not fit together, or the scores are no probabilities.
     """
-    found = by_class(scores, labels, patients, classes)
+    return histograms_of(by_class(scores, labels, patients, classes))
+
+
+def histograms_of(found: Mapping[str, Predictions]) -> dict[str, Histogram]:
+    """Return a histogram for each class's predictions."""
     most_cells = min(_MOST_GROUP_CELLS, MOST_CELLS // (2 * len(found) or 1))
     return {name: _histogram(each, most_cells) for name, each in found.items()}
 
@@ -137,7 +152,7 @@ def protect(histogram: Histogram, min_cases: int) -> Histogram:
     positive, negative = (
         replace(group, cells=_merge(group.cells, lambda cell: cell.patients, min_cases)) for group in groups
     )
-    return Histogram(positive, negative, histogram.auc)
+    return replace(histogram, positive=positive, negative=negative)
 
 
 def probability_at(bins: Floats) -> Floats:

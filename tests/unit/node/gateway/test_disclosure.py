@@ -20,7 +20,7 @@ COVERED_AS_A_WHOLE = {
     "SingleCases": {"patients", "metrics", "probabilities", "labels"},  # never leave; see test_noisy_scores.py
     "Column": {"values"},
     "Moments": {"patients", "cases", "sum", "squares", "cubes"},
-    "Histogram": {"positive", "negative", "auc"},
+    "Histogram": {"positive", "negative", "auc", "threshold", "is_most_probable"},
     "Group": {"cells", "correct", "design_effect"},
     "Cell": {"cases", "patients", "sum", "squares"},
 }

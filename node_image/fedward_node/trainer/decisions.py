@@ -1,0 +1,45 @@
+"""Count the built-in classifier's held-out cases by the rule with which `fedward predict` decides."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+import numpy as np
+
+from fedward.scores import CaseScores
+from fedward_protocol.classifier import given_thresholds, predicted_class, scored_classes
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import ACCURACY
+
+
+def decided(scores: CaseScores, plan: Plan, thresholds: Mapping[str, float]) -> CaseScores:
+    """Return the scores with the decisions, and the accuracy, of the delivered model. Those of other programs stay.
+
+    Args:
+        scores: of one evaluation.
+        plan: the job; a threshold that it states takes precedence.
+        thresholds: the hub's, by the key of a class.
+    """
+    scored = scored_classes(plan.data.targets or ())
+    if not (plan.model.is_built_in and scores.probabilities and scores.classes == [each.key for each in scored]):
+        return scores
+    thresholds = {**thresholds, **given_thresholds(plan.data)}
+    columns = np.reshape(scores.probabilities, (len(scores.cases), -1))
+    predictions = scores.predictions()
+    decisions: dict[str, list[bool]] = {}
+    rules: dict[str, float | None] = {}
+    correct = np.full((len(scores.cases), len(plan.data.targets or ())), np.nan)
+    for column, each in enumerate(scored):
+        probabilities = columns[:, [other.target == each.target for other in scored]]
+        rules[each.key] = None
+        if probabilities.shape[1] == 1:
+            probabilities = np.column_stack([1 - columns[:, column], columns[:, column]])
+            rules[each.key] = thresholds.get(each.key)
+        is_predicted = np.array([predicted_class(own, rules[each.key]) for own in probabilities]) == each.position
+        decisions[each.key] = is_predicted.tolist()
+        known = predictions[each.key].patients
+        is_right = is_predicted[known] == predictions[each.key].is_positive
+        correct[known, each.target] = np.fmin(correct[known, each.target], is_right)
+    values = {**scores.values, ACCURACY: np.nanmean(correct, axis=1).tolist()}
+    return replace(scores, values=values, decisions=decisions, thresholds=rules)
