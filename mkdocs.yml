@@ -15,17 +15,14 @@ nav:
       - On a cluster: tutorial-cluster.md
   - Scans:
       - Data: data.md
-      - Labels for classification: labels.md
       - Import DICOM: dicom.md
       - Check and split data: data-check.md
   - Training:
-      - The fedward command: cli.md
-      - Automatic configuration: configuration.md
-      - The segmentation task: segmentation.md
-      - The classification task: classification.md
-      - Training programs: training-programs.md
-      - Debug, edit and run again: daily-work.md
       - Jobs: researcher.md
+      - Automatic configuration: configuration.md
+      - Segmentation: segmentation.md
+      - Classification: classification.md
+      - Training programs: training-programs.md
       - Large models and slow links: large-models.md
   - Results:
       - Evaluation: evaluation.md
@@ -36,13 +33,11 @@ nav:
   - Administrators:
       - Run a hub: hub-admin.md
       - Run a site: hospital-admin.md
-      - Which patients a job uses: cohorts.md
       - One server without Kubernetes: one-server.md
       - GPUs: gpus.md
       - Several jobs: queue.md
       - Upgrade: upgrading.md
       - Images: images.md
-      - Several jobs: queue.md
       - Monitoring: monitoring.md
       - Alerts: alerts.md
       - Troubleshooting: troubleshooting.md
@@ -57,7 +52,6 @@ nav:
       - Commands: reference/commands.md
       - Python API: reference/python.md
       - Metrics: metrics.md
-      - Normal states: reference/states.md
   - Contributors:
       - Code and tests: contributor.md
       - Benchmarks: benchmarks.md

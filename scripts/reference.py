@@ -17,6 +17,12 @@ from fedward_cli.main import app
 from fedward_operator.api.crds import KINDS, definition
 
 MODULES = ("fedward", "fedward_cli.api")
+EXIT_CODES: list[tuple[str, ...]] = [
+    ("0", "Success."),
+    ("1", "The job or a scan failed, or a check found a problem."),
+    ("2", "Bad input, no such job, or no access."),
+    ("130", "Interrupted."),
+]
 
 
 def write_pages(folder: Path) -> None:
@@ -76,7 +82,8 @@ def _type(field: dict[str, Any]) -> str:
 
 def _commands() -> Iterator[str]:
     yield "# Commands"
-    yield "See also [installation](../installation.md) and [exit codes](../cli.md#exit-codes)."
+    yield "Commands for clusters run `kubectl` with your kubeconfig; `kubectl fedward …` works too."
+    yield _table(("exit code", "meaning"), EXIT_CODES)
     yield from _command("fedward", typer.main.get_command(app))
 
 
@@ -105,7 +112,7 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
 def _python() -> Iterator[str]:
     yield "# Python API"
     yield "[Training programs](../training-programs.md) import `fedward`. `fedward_cli.api` starts and reads runs."
-    yield "From 0.3.0 on, only what this page lists is offered to programs. Every other module is internal."
+    yield "Only what this manual names is offered to programs. Every other module is internal."
     for name in MODULES:
         module = importlib.import_module(name)
         yield f"## {name}"

@@ -81,8 +81,9 @@ def headings(page, level="#{1,6}"):
 
 def documented_reasons():
     """List the problems of the troubleshooting page, and the normal states."""
-    states = (ROOT / "docs/reference/states.md").read_text(encoding="utf-8")
-    return headings(TROUBLESHOOTING, "###") + re.findall(r"^\| `(\w+)` \|", states, re.MULTILINE)
+    _, states = TROUBLESHOOTING.read_text(encoding="utf-8").split("\n## Normal states\n")
+    first_cells = re.findall(r"^\|(.*?)\|", states, re.MULTILINE)
+    return headings(TROUBLESHOOTING, "###") + re.findall(r"`(\w+)`", " ".join(first_cells))
 
 
 def anchors(page):
