@@ -73,8 +73,8 @@ class Evaluation(Frozen):
         str,
         Field(
             max_length=64,
-            description="The metric by which the best model is kept; where left out, dice for the built-in task, and "
-            "the last model for other programs",
+            description="The metric by which the best model is kept; where left out, dice for built-in segmentation, "
+            "auc for built-in classification, and the last model for other programs",
         ),
     ] = ""
     direction: Annotated[
@@ -90,7 +90,7 @@ class Evaluation(Frozen):
             Field(
                 ge=MOST_METRICS,
                 le=2 * MOST_REGIONS + MOST_METRICS,
-                description="Metrics that a site may report; 64 if left out. Only the built-in task may have more: "
+                description="Metrics that a site may report; 64 if left out. Only built-in segmentation may have more: "
                 "two for each region, plus three",
             ),
         ]
@@ -117,7 +117,7 @@ class Evaluation(Frozen):
     surface_tolerance: (
         Annotated[
             Millimetres,
-            Field(description="Millimetres for the built-in task's surface Dice; if left out, 1 and only in the test"),
+            Field(description="Millimetres for a segmentation's surface Dice; if left out, 1 and only in the test"),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -139,5 +139,5 @@ def training_sites(sites: Iterable[str], evaluation: Evaluation) -> tuple[str, .
 
 
 def needed_metrics(regions: int) -> int:
-    """Return the `evaluation.maxMetrics` with which the built-in task reports every score."""
+    """Return the `evaluation.maxMetrics` with which the segmentation task reports every score."""
     return max(MOST_METRICS, 2 * regions + 3)

@@ -913,8 +913,8 @@ spec:
                     minimum: 1
                   metric:
                     type: string
-                    description: The metric by which the best model is kept; where left out, dice for the built-in task, and
-                      the last model for other programs
+                    description: The metric by which the best model is kept; where left out, dice for built-in segmentation,
+                      auc for built-in classification, and the last model for other programs
                     maxLength: 64
                   direction:
                     type: string
@@ -925,8 +925,8 @@ spec:
                     - minimize
                   maxMetrics:
                     type: integer
-                    description: 'Metrics that a site may report; 64 if left out. Only the built-in task may have more: two
-                      for each region, plus three'
+                    description: 'Metrics that a site may report; 64 if left out. Only built-in segmentation may have more:
+                      two for each region, plus three'
                     minimum: 64
                     maximum: 1088
                   externalSites:
@@ -942,7 +942,7 @@ spec:
                     description: Each site also trains alone, and reports the difference on its test patients
                   surfaceTolerance:
                     type: number
-                    description: Millimetres for the built-in task's surface Dice; if left out, 1 and only in the test
+                    description: Millimetres for a segmentation's surface Dice; if left out, 1 and only in the test
                     maximum: 100
                     minimum: 0
                     exclusiveMinimum: true
