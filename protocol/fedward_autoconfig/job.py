@@ -9,6 +9,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.adaptation import choose_adaptation
 from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
 from fedward_autoconfig.channels import choose_channels
 from fedward_autoconfig.classification import configure_classification
@@ -96,6 +97,7 @@ def _configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)
+    choose_adaptation(draft, pool)
 
 
 _RULES: Mapping[TaskName, Callable[[Draft, Pool, float], None]] = {

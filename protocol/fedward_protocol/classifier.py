@@ -182,6 +182,7 @@ def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[st
         "training.resize": training.resize,
         "training.activation": training.activation,
         "training.largestComponent": training.largest_component,
+        "training.adaptationRounds": training.adaptation_rounds,
         "training.foregroundFraction": training.foreground_fraction,
     }
     for field, value in of_segmentation.items():

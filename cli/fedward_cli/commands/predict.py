@@ -9,6 +9,7 @@ import typer
 
 from fedward_cli.errors import FAILED
 from fedward_cli.installation import require
+from fedward_protocol.kept_models import MODEL
 
 
 def register(app: typer.Typer) -> None:
@@ -52,6 +53,9 @@ def predict(
     from fedward_cli.tasks import commands_of
 
     trained = open_model(model)
+    if trained.is_adapted:
+        delivered = trained.weights.with_name(MODEL)
+        typer.echo(f"using the model that is adapted to this site; for scans from elsewhere, name {delivered}")
     commands = commands_of(trained.plan)
     assert commands is not None
     options = Options(inputs, out, overwrite, rules, labels=label or (), labels_from=labels_from, rtstruct=rtstruct)

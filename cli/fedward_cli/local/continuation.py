@@ -17,6 +17,7 @@ from fedward_cli.results import (
     CONFIGURATION,
     EXAMPLES,
     METRICS,
+    OWN_MODELS,
     REPORT,
     RESULT,
     Problem,
@@ -39,6 +40,7 @@ _OUTDATED = (
     RESULT,
     REPORT,
     BASELINES,
+    OWN_MODELS,
     "model.safetensors",
     "bundle/models/model.*",
     "model-card.md",
@@ -134,7 +136,7 @@ def _archive(folder: Folder, plan: Plan) -> Path:
     for path in folder.out.iterdir():
         if path.is_file():
             shutil.copy2(path, draft.out)
-        elif path.name in ("bundle", "program", "tables"):
+        elif path.name in ("bundle", "program", "tables", OWN_MODELS):
             shutil.copytree(path, draft.out / path.name)
     archive.parent.mkdir(exist_ok=True)
     return draft.out.rename(archive)

@@ -41,6 +41,11 @@ class TrainedModel:
     has_local_layers: bool = False
     thresholds: Mapping[str, float] = field(default_factory=dict)
 
+    @property
+    def is_adapted(self) -> bool:
+        """Whether the weights are those that one site has adapted to its own patients."""
+        return self.weights.name == SITE_MODEL and not self.plan.model.local
+
 
 class _Versioned(BaseModel):
     version: int = 1
@@ -110,10 +115,11 @@ def targets_of(weights: Path) -> tuple[Target, ...]:
 def _find(path: Path) -> TrainedModel:
     if not path.exists():
         raise InputError(f"{path}: there is no such folder; for a job on a cluster, run `fedward report JOB` first")
+    as_delivered = path.name == MODEL
     if path.name in (MODEL, SITE_MODEL):
         path = path.parent
     if (path / RECEIPT).exists():
-        plan, weights, thresholds = read_folder(path)
+        plan, weights, thresholds = read_folder(path, as_delivered=as_delivered)
         return TrainedModel(plan, weights, has_local_layers=True, thresholds=thresholds)
     run = Folder(path)
     if not _has_plan(run):

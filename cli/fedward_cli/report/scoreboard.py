@@ -13,7 +13,7 @@ from fedward_cli.results.metrics import OF_SITES, split_name
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
-from fedward_protocol.scores.region_metrics import EXCESS
+from fedward_protocol.scores.region_metrics import EXCESS, OWN_GAIN
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
@@ -38,7 +38,7 @@ class SplitScores:
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
-        shown = reported.difference(EXCESS if result.segmentation else ())
+        shown = reported.difference((*EXCESS, OWN_GAIN) if result.segmentation else ())
         self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
@@ -159,7 +159,7 @@ class SplitScores:
         rows = []
         for gain in gains:
             joined = self.get(gain.site, gain.metric, gain.label)
-            if joined and _are_weighted_alike(joined, gain):
+            if joined and are_weighted_alike(joined, gain):
                 both = [wording.number(joined.value - gain.value, joined), _value(joined)]
             else:
                 both = [UNKNOWN, UNKNOWN]
@@ -230,7 +230,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield f"Fewer than {_FEW_PATIENTS} patients may include none of a model's rare failures."
 
 
-def _are_weighted_alike(score: Score, gain: Score) -> bool:
+def are_weighted_alike(score: Score, gain: Score) -> bool:
     """Return whether the score minus the gain is the other model's score. Without sums, a mean is not over patients."""
     if score.cases != gain.cases or score.statistic == "mean of sites":
         return False

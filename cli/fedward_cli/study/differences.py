@@ -70,6 +70,7 @@ _SAFER_IF_UNSET = (
     "model.bundle",
     "model.initial",
     "model.script",
+    "training.adaptationRounds",
     "training.largestComponent",
     "training.penalties",
 )

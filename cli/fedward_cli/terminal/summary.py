@@ -6,11 +6,12 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
-from fedward_cli.results import MODEL_CARD, TABLES, Result, read_warnings
+from fedward_cli.results import MODEL_CARD, OWN_MODELS, TABLES, Result, read_warnings
 from fedward_cli.runs.folder import Folder
 from fedward_protocol.reasons import Reason
 
@@ -40,6 +41,8 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
 
 def _files(result: Result, folder: Path) -> Iterator[str]:
     yield f"model:  {folder / 'model.safetensors'}"
+    if (folder / OWN_MODELS).exists():
+        yield f"own:    {folder / OWN_MODELS / 'SITE'}, for scans of that site: adapted to it where that was better"
     yield f"report: {folder / 'report.html'}"
     if (folder / MODEL_CARD).exists():
         yield f"card:   {folder / MODEL_CARD}"
@@ -69,6 +72,9 @@ def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:
     if gains := split.worth_joining():
         yield "compared with training alone, on the same test patients"
         yield from _indented(gains)
+    if own := own_models(split):
+        yield "Dice of each site's own model, on the same test patients"
+        yield from _indented(own)
 
 
 def _indented(table: Table) -> Iterator[str]:

@@ -27,6 +27,8 @@ def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
 def _of_own_code(spec: FederatedJobSpec) -> _Found:
     if spec.model.task is not None:
         yield "model.task", "names a built-in task; remove it, or remove the bundle or script"
+    if spec.training.adaptation_rounds:
+        yield "training.adaptationRounds", "applies to the built-in segmentation only; remove it"
 
 
 def _of_segmentation(spec: FederatedJobSpec) -> _Found:
@@ -39,6 +41,10 @@ def _of_segmentation(spec: FederatedJobSpec) -> _Found:
         yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
     elif network and network.pretrained == DINOV2_SMALL.name:
         yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+    if spec.training.adaptation_rounds and spec.model.local:
+        yield "training.adaptationRounds", "model.local gives each site its own model already; remove one of the two"
+    if spec.training.adaptation_rounds and spec.training.differential_privacy:
+        yield "training.adaptationRounds", "would give a second model that the job's ε does not cover; remove it"
     yield from _dropped_metric(spec)
 
 

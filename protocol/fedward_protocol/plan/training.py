@@ -245,6 +245,18 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    adaptation_rounds: (
+        Annotated[
+            int,
+            Field(
+                ge=0,
+                le=1000,
+                description="Built-in segmentation: rounds that each site trains its own copy of the delivered model; "
+                "the copy stays there, and is kept if it is better on the site's validation patients",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     penalties: (
         Annotated[
             tuple[Annotated[float, Field(gt=0, le=1000)], ...],

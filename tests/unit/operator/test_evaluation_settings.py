@@ -24,6 +24,8 @@ def plan_of(**spec):
         ({"evaluation": EXTERNAL, "model": {"network": {}, "local": ["head"]}}, "no values for model.local"),
         ({"evaluation": {"trainAlone": True}}, "set data.testFraction"),
         ({"data": {"dataset": "brats", "testFraction": 0.8}}, "no training patients"),
+        ({"training": {"adaptationRounds": 1}, "model": {"network": {}, "local": ["head"]}}, "its own model already"),
+        ({"training": {"adaptationRounds": 1, "differentialPrivacy": {"targetEpsilon": 8}}}, "does not cover"),
     ],
 )
 def test_settings_that_contradict_each_other_are_explained(spec, message):

@@ -28,6 +28,20 @@ def quick(*sites, **given):
     return plan_for(*sites, effort="quick", **given)
 
 
+def test_several_sites_adapt_a_slice_network_unless_the_job_is_short_or_private_or_declines():
+    plan = quick(PICTURES, PICTURES)
+    assert plan.training.adaptation_rounds == round(0.15 * plan.rounds.count) > 0
+    assert plan.closing_sites == plan.sites
+    for without in (
+        quick(PICTURES),
+        quick(site(), site()),
+        quick(PICTURES, PICTURES, rounds={"count": 5}),
+        quick(PICTURES, PICTURES, training={"adaptationRounds": 0}),
+        quick(PICTURES, PICTURES, training={"differentialPrivacy": {"targetEpsilon": 8}}),
+    ):
+        assert not without.closing_sites
+
+
 @pytest.mark.parametrize(
     ("data", "axis"),
     [(RADIOGRAPHS, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
