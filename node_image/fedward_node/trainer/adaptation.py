@@ -14,6 +14,8 @@ from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
+import numpy as np
+
 from fedward_node.trainer.program import Result, Task
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
@@ -120,7 +122,9 @@ class Adaptation:
 
 def _write_mean(path: Path, first: Path, second: Path) -> None:
     others = read_tensors(second)
-    write_tensors(path, {name: (values + others[name]) / 2 for name, values in read_tensors(first).items()})
+    write_tensors(
+        path, {name: (values + others[name]) * np.float32(0.5) for name, values in read_tensors(first).items()}
+    )
 
 
 def with_own_gain(delivered: Result, own: Result, plan: Plan) -> Result:
