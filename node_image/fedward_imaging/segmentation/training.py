@@ -8,7 +8,8 @@ import secrets
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Protocol
+from functools import partial
+from typing import Protocol
 
 import torch
 from monai.networks.nets import DynUNet
@@ -23,18 +24,16 @@ from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
 from fedward_imaging.training.checkpoint import Checkpoint
-from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
+from fedward_imaging.training.device import half_precision, mixed_precision
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
+from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
 from fedward_protocol.plan import Plan, Training, generator, seed_of
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
-from fedward_protocol.reasons import Reason, RefusedError
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
 """As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
-_MOST_OVERFLOWS = 10
-"""Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
 
 
 class PrivateGradients(Protocol):
@@ -97,11 +96,6 @@ def try_step(network: torch.nn.Module, plan: Plan) -> None:
     network.zero_grad(set_to_none=True)
 
 
-def _uses_cpu_amp(network: torch.nn.Module, training: Training) -> bool:
-    is_wanted = training.amp and bool(training.cpu_amp)
-    return is_wanted and next(network.parameters()).device.type == "cpu" and cpu_has_bfloat16()
-
-
 @contextmanager
 def _fastest_layout(network: torch.nn.Module) -> Iterator[None]:
     """Store kernels with their channels last on a CPU, which saves a fifth of a step, and restore them afterwards.
@@ -129,16 +123,25 @@ def _train(
     private: PrivateGradients | None,
 ) -> None:
     size = plan.training.batch_size
-    stepper = _Stepper(network, plan, task, private)
-    stepper.restore(checkpoint.state)
     steps_per_epoch = math.ceil(len(cases) / size)
     total = task.steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
-    stepper.tolerate_overflows(total - done)
+    precision = Precision.of(network, plan.training)
+    optimizer = _optimizer(network, plan.training, task.learning_rate)
+    stepper = Stepper(network, optimizer, precision, plan.training, total - done)
+    stepper.restore(checkpoint.state)
     loss_sum = checkpoint.state.get("loss", 0.0)
     fill = has_slice_network(plan)
     batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=fill)
     seed = secrets.randbits(63) if private else task.seed
+
+    def loss_of(crops: Sequence[Crop]) -> torch.Tensor:
+        images = torch.stack([crop.image for crop in crops])
+        regions = torch.stack([crop.regions() for crop in crops])
+        with precision.autocast():
+            logits = forward(network, images, plan)
+        proximal: torch.Tensor | float = task.proximal_term(network)
+        return compute_loss(logits, regions, plan.training) + proximal
 
     start_training(network, plan.model)
     if _has_fixed_statistics(plan, task):
@@ -146,17 +149,22 @@ def _train(
     saved_at = time.monotonic()
     waits: list[float] = []
     remaining = list(itertools.islice(batches, done, total))
-    loaded = load_batches(cases, remaining, plan, stepper.device, worker_count(stepper.device), waits)
+    loaded = load_batches(cases, remaining, plan, precision.device, worker_count(precision.device), waits)
     for batch, crops in zip(remaining, loaded, strict=True):
         if task.stopped:
             return
         if done % steps_per_epoch == 0:
             torch.manual_seed(seed_of(seed, "network", done))
         done += 1
-        loss = stepper.step(done, crops)
+        if private:
+            losses = (loss_of([crop]) for crop in crops)
+            stepper.step_along(done, partial(private.set_gradient, trained_parameters(network), losses))
+            loss = math.nan
+        else:
+            loss = stepper.step(done, partial(loss_of, list(crops)))
         loss_sum += loss
         reported = size if private else len(batch)  # a Poisson sample's size is secret
-        task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=stepper.amp_scale())
+        task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=precision.loss_scale())
         waits.clear()
         if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
             checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
@@ -175,88 +183,7 @@ def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
     return task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS[network.name] * task.rounds
 
 
-class _Stepper:
-    """Takes optimiser steps, in mixed precision where the plan and the device allow it."""
-
-    def __init__(
-        self, network: torch.nn.Module, plan: Plan, task: fedward.Task, private: PrivateGradients | None
-    ) -> None:
-        self._network = network
-        self._plan = plan
-        self._task = task
-        self._private = private
-        self._overflows = 0
-        self._most_overflows = 0
-        self.device = next(network.parameters()).device
-        self._half = half_precision(self.device) if plan.training.amp else None
-        if _uses_cpu_amp(network, plan.training):
-            self._half = torch.bfloat16
-        if private and self._half == torch.float16:  # its gradients need scaling, which would defeat their clipping
-            self._half = None
-        self._scaler = torch.amp.GradScaler(self.device.type, enabled=self._half == torch.float16)
-        self._optimizer = _optimizer(network, plan.training, task.learning_rate)
-        self._stateful: dict[str, Any] = {"network": network, "optimizer": self._optimizer, "scaler": self._scaler}
-
-    def tolerate_overflows(self, steps: int) -> None:
-        """In float16, skip steps whose loss is not finite, but never all of the round's remaining steps."""
-        if self._scaler.is_enabled():
-            self._most_overflows = min(_MOST_OVERFLOWS, steps - 1)
-
-    def amp_scale(self) -> float | None:
-        return self._scaler.get_scale() if self._scaler.is_enabled() else None
-
-    def state(self) -> dict[str, Any]:
-        return {name: each.state_dict() for name, each in self._stateful.items()}
-
-    def restore(self, state: dict[str, Any]) -> None:
-        for name in self._stateful.keys() & state.keys():
-            self._stateful[name].load_state_dict(state[name])
-
-    def step(self, number: int, crops: Iterable[Crop]) -> float:
-        """Take the round's step of this number, from 1; return its loss, 0 if it was skipped, or NaN with DP-SGD."""
-        warmup = self._plan.training.warmup_steps or 1
-        for group in self._optimizer.param_groups:
-            group["lr"] = self._task.learning_rate * min(1.0, number / warmup)
-        self._optimizer.zero_grad(set_to_none=True)
-        value = math.nan
-        statistics = [(each, each.clone()) for each in self._network.buffers() if self._most_overflows]
-        if self._private:
-            self._private.set_gradient(trained_parameters(self._network), (self._loss([crop]) for crop in crops))
-        else:
-            loss = self._loss(list(crops))
-            value = float(loss.detach())
-            self._count_overflow(value)
-            self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
-        self._scaler.step(self._optimizer)
-        self._scaler.update()
-        if not self._overflows:
-            return value
-        for buffer, before in statistics:  # the overflow has also entered the running statistics
-            buffer.copy_(before)
-        return 0.0
-
-    def _loss(self, crops: Sequence[Crop]) -> torch.Tensor:
-        images = torch.stack([crop.image for crop in crops])
-        regions = torch.stack([crop.regions() for crop in crops])
-        with mixed_precision(self.device, self._half):
-            logits = forward(self._network, images, self._plan)
-        proximal: torch.Tensor | float = self._task.proximal_term(self._network)
-        return compute_loss(logits, regions, self._plan.training) + proximal
-
-    def _count_overflow(self, loss: float) -> None:
-        self._overflows = 0 if math.isfinite(loss) else self._overflows + 1
-        if self._overflows > self._most_overflows:
-            detail = f"the loss became {loss}; lower training.optimizer.lr, or set training.amp to false"
-            raise RefusedError(Reason.TRAINING_FAILED, detail)
-
-
 def _optimizer(network: torch.nn.Module, training: Training, learning_rate: float) -> torch.optim.Optimizer:
-    """Return an optimiser without history: local momentum is reset each round (Li et al., 2019)."""
-    options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
-    if training.optimizer.name == "SGD":
-        options |= {"momentum": 0.9, "nesterov": True}
-    if isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu":
-        options["fused"] = True  # it has so many parameters for its arithmetic that the default would slow each step
-    kind = getattr(torch.optim, training.optimizer.name)
-    optimizer: torch.optim.Optimizer = kind(trained_parameters(network), **options)
-    return optimizer
+    # It has so many parameters for its arithmetic that the default would slow each step.
+    is_fused = isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu"
+    return build_optimizer([{"params": trained_parameters(network)}], training, learning_rate, is_fused=is_fused)

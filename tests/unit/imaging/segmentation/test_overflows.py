@@ -19,9 +19,10 @@ def train(tmp_path, monkeypatch):
 
     from fedward_imaging.segmentation import training
     from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.training import stepping
     from fedward_imaging.training.checkpoint import Checkpoint
 
-    monkeypatch.setattr(training, "half_precision", lambda _: torch.float16)
+    monkeypatch.setattr(stepping, "half_precision", lambda _: torch.float16)
     plan = a_plan(patch=[8, 8, 8])
     cases = load_cases([write_dataset(tmp_path / "data", two_organs())], plan, 1).training
 

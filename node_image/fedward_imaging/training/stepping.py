@@ -1,0 +1,144 @@
+"""The optimiser step of both built-in tasks: precision, warm-up and overflows."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
+from typing import Any
+
+import torch
+
+from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
+from fedward_protocol.plan import Training
+from fedward_protocol.reasons import Reason, RefusedError
+
+_MOST_OVERFLOWS = 10
+"""Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
+
+
+class Precision:
+    """The type in which a network trains, and in float16 the factor on its loss.
+
+    Args:
+        device: where the network is.
+        half: the type for mixed precision; None for single precision.
+    """
+
+    def __init__(self, device: torch.device, half: torch.dtype | None) -> None:
+        self.device = device
+        self.half = half
+        self.scaler = torch.amp.GradScaler(device.type, enabled=half == torch.float16)
+
+    @classmethod
+    def of(cls, network: torch.nn.Module, training: Training) -> Precision:
+        """Return mixed precision where the plan and the network's device allow it."""
+        device = next(network.parameters()).device
+        if not training.amp:
+            return cls(device, None)
+        if device.type == "cpu" and training.cpu_amp and cpu_has_bfloat16():
+            return cls(device, torch.bfloat16)
+        half = half_precision(device)
+        if training.differential_privacy and half == torch.float16:
+            half = None  # its gradients need scaling, which would defeat their clipping
+        return cls(device, half)
+
+    def autocast(self) -> AbstractContextManager[object]:
+        """Return the context for the network's forward pass."""
+        return mixed_precision(self.device, self.half)
+
+    def loss_scale(self) -> float | None:
+        """Return the factor on the loss; None where nothing is scaled."""
+        return self.scaler.get_scale() if self.scaler.is_enabled() else None
+
+
+def build_optimizer(
+    groups: Sequence[dict[str, Any]], training: Training, learning_rate: float, *, is_fused: bool = False
+) -> torch.optim.Optimizer:
+    """Return an optimiser without history: local momentum is reset each round (Li et al., 2019).
+
+    Args:
+        groups: of parameters, as torch takes them.
+        training: names the optimiser.
+        learning_rate: of the groups that have none of their own.
+        is_fused: whether to use torch's fused implementation.
+    """
+    options: dict[str, Any] = {"lr": learning_rate, "weight_decay": training.optimizer.weight_decay}
+    if training.optimizer.name == "SGD":
+        options |= {"momentum": 0.9, "nesterov": True}
+    if is_fused:
+        options["fused"] = True
+    optimizer: torch.optim.Optimizer = getattr(torch.optim, training.optimizer.name)(groups, **options)
+    return optimizer
+
+
+class Stepper:
+    """Takes the optimiser steps of one round.
+
+    Args:
+        network: to train.
+        optimizer: with the learning rates that the warm-up ends at.
+        precision: of the network's forward pass.
+        training: with the length of the warm-up.
+        steps: how many remain in the round.
+    """
+
+    def __init__(
+        self,
+        network: torch.nn.Module,
+        optimizer: torch.optim.Optimizer,
+        precision: Precision,
+        training: Training,
+        steps: int,
+    ) -> None:
+        self._network = network
+        self._optimizer = optimizer
+        self._scaler = precision.scaler
+        self._rates = [group["lr"] for group in optimizer.param_groups]
+        self._warmup = training.warmup_steps or 1
+        self._overflows = 0
+        # Never all of the remaining steps, or the site would submit an unchanged model.
+        self._most_overflows = min(_MOST_OVERFLOWS, steps - 1) if self._scaler.is_enabled() else 0
+        self._stateful: dict[str, Any] = {"network": network, "optimizer": optimizer, "scaler": self._scaler}
+
+    def state(self) -> dict[str, Any]:
+        """Return what `restore` needs to continue the round."""
+        return {name: each.state_dict() for name, each in self._stateful.items()}
+
+    def restore(self, state: dict[str, Any]) -> None:
+        """Continue from those parts of an earlier `state` that are given."""
+        for name in self._stateful.keys() & state.keys():
+            self._stateful[name].load_state_dict(state[name])
+
+    def step(self, number: int, compute_loss: Callable[[], torch.Tensor]) -> float:
+        """Take the round's step of this number, from 1; return its loss, or 0 if it was skipped."""
+        self._begin(number)
+        statistics = [(each, each.clone()) for each in self._network.buffers() if self._most_overflows]
+        loss = compute_loss()
+        value = float(loss.detach())
+        self._count_overflow(value)
+        self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
+        self._scaler.step(self._optimizer)
+        self._scaler.update()
+        if not self._overflows:
+            return value
+        for buffer, before in statistics:  # the overflow has also entered the running statistics
+            buffer.copy_(before)
+        return 0.0
+
+    def step_along(self, number: int, set_gradient: Callable[[], None]) -> None:
+        """Take the round's step of this number along the gradient that a function sets, such as a private one."""
+        self._begin(number)
+        set_gradient()
+        self._optimizer.step()
+
+    def _begin(self, number: int) -> None:
+        for group, rate in zip(self._optimizer.param_groups, self._rates, strict=True):
+            group["lr"] = rate * min(1.0, number / self._warmup)
+        self._optimizer.zero_grad(set_to_none=True)
+
+    def _count_overflow(self, loss: float) -> None:
+        self._overflows = 0 if math.isfinite(loss) else self._overflows + 1
+        if self._overflows > self._most_overflows:
+            detail = f"the loss became {loss}; lower training.optimizer.lr, or set training.amp to false"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
