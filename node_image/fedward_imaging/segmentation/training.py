@@ -24,7 +24,6 @@ from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
 from fedward_imaging.training.checkpoint import Checkpoint
-from fedward_imaging.training.device import half_precision, mixed_precision
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
 from fedward_protocol.plan import Plan, Training, generator, seed_of
@@ -67,17 +66,19 @@ def train(
     task: fedward.Task,
     checkpoint: Checkpoint,
     private: PrivateGradients | None = None,
+    precision: Precision | None = None,
 ) -> None:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights to the bit.
 
-    `checkpoint.state` then has the number of optimiser steps and the sum of their losses. With differential privacy,
-    a rerun differs, and the losses are NaN, because they would leave without noise.
+    `checkpoint.state` then has the number of `steps`, how many of them were `skipped` in float16, and the sum of the
+    others' `loss`. With differential privacy, a rerun differs, and the losses are NaN, because they would leave without
+    noise. Pass the same `precision` in each round to keep its loss scale.
 
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite; never with differential privacy.
     """
     with _fastest_layout(network):
-        _train(network, cases, plan, task, checkpoint, private)
+        _train(network, cases, plan, task, checkpoint, private, precision or Precision.of(network, plan.training))
 
 
 def try_step(network: torch.nn.Module, plan: Plan) -> None:
@@ -90,7 +91,7 @@ def try_step(network: torch.nn.Module, plan: Plan) -> None:
     images = torch.zeros((size, len(plan.data.modalities), *volume_patch(plan)), device=device)
     regions = torch.zeros((size, len(region_names(plan.data)), *volume_patch(plan)), dtype=torch.uint8, device=device)
     start_training(network, plan.model)
-    with mixed_precision(device, half_precision(device) if plan.training.amp else None):
+    with Precision.of(network, plan.training).autocast():
         logits = forward(network, images, plan)
     compute_loss(logits, regions, plan.training).backward()  # type: ignore[no-untyped-call]
     network.zero_grad(set_to_none=True)
@@ -121,16 +122,17 @@ def _train(
     task: fedward.Task,
     checkpoint: Checkpoint,
     private: PrivateGradients | None,
+    precision: Precision,
 ) -> None:
     size = plan.training.batch_size
     steps_per_epoch = math.ceil(len(cases) / size)
     total = task.steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
-    precision = Precision.of(network, plan.training)
     optimizer = _optimizer(network, plan.training, task.learning_rate)
     stepper = Stepper(network, optimizer, precision, plan.training, total - done)
     stepper.restore(checkpoint.state)
     loss_sum = checkpoint.state.get("loss", 0.0)
+    skipped = checkpoint.state.get("skipped", 0)
     fill = has_slice_network(plan)
     batches = private.batches() if private else shuffled_batches(len(cases), size, task.seed, fill=fill)
     seed = secrets.randbits(63) if private else task.seed
@@ -156,20 +158,23 @@ def _train(
         if done % steps_per_epoch == 0:
             torch.manual_seed(seed_of(seed, "network", done))
         done += 1
+        loss = math.nan
         if private:
             losses = (loss_of([crop]) for crop in crops)
             stepper.step_along(done, partial(private.set_gradient, trained_parameters(network), losses))
-            loss = math.nan
+            loss_sum = math.nan
+        elif (found := stepper.step(done, partial(loss_of, list(crops)))) is not None:
+            loss = found
+            loss_sum += loss
         else:
-            loss = stepper.step(done, partial(loss_of, list(crops)))
-        loss_sum += loss
+            skipped += 1
         reported = size if private else len(batch)  # a Poisson sample's size is secret
         task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=precision.loss_scale())
         waits.clear()
         if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
-            checkpoint.save(steps=done, loss=loss_sum, **stepper.state())
+            checkpoint.save(steps=done, skipped=skipped, loss=loss_sum, **stepper.state())
             saved_at = time.monotonic()
-    checkpoint.state.update(steps=done, loss=loss_sum)
+    checkpoint.state.update(steps=done, skipped=skipped, loss=loss_sum)
 
 
 def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:

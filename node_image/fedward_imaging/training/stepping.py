@@ -10,15 +10,21 @@ from typing import Any
 import torch
 
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
+from fedward_imaging.training.layers import trained_parameters
 from fedward_protocol.plan import Training
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOST_OVERFLOWS = 10
-"""Steps in a row whose loss is not finite in float16. A single one is skipped, as its gradients are."""
+"""Steps in a row that may be skipped in float16."""
+_LEAST_SCALE = 1.0
+"""A gradient that overflows even without a factor on its loss is given up."""
 
 
 class Precision:
     """The type in which a network trains, and in float16 the factor on its loss.
+
+    Keep one for all rounds, so that the factor is found only once. It starts at torch's 65,536: a loss that is a mean
+    over millions of voxels has gradients that a smaller factor would leave below the range of float16.
 
     Args:
         device: where the network is.
@@ -75,12 +81,16 @@ def build_optimizer(
 class Stepper:
     """Takes the optimiser steps of one round.
 
+    In float16, a step whose gradient overflows is repeated with half the loss scale. One that no scale can save is
+    skipped, and changes neither the network nor the scale.
+
     Args:
         network: to train.
         optimizer: with the learning rates that the warm-up ends at.
         precision: of the network's forward pass.
         training: with the length of the warm-up.
         steps: how many remain in the round.
+        largest_gradient: the norm to which `step` clips the gradient; None leaves it.
     """
 
     def __init__(
@@ -90,12 +100,14 @@ class Stepper:
         precision: Precision,
         training: Training,
         steps: int,
+        largest_gradient: float | None = None,
     ) -> None:
         self._network = network
         self._optimizer = optimizer
         self._scaler = precision.scaler
         self._rates = [group["lr"] for group in optimizer.param_groups]
         self._warmup = training.warmup_steps or 1
+        self._largest_gradient = largest_gradient
         self._overflows = 0
         # Never all of the remaining steps, or the site would submit an unchanged model.
         self._most_overflows = min(_MOST_OVERFLOWS, steps - 1) if self._scaler.is_enabled() else 0
@@ -110,21 +122,43 @@ class Stepper:
         for name in self._stateful.keys() & state.keys():
             self._stateful[name].load_state_dict(state[name])
 
-    def step(self, number: int, compute_loss: Callable[[], torch.Tensor]) -> float:
-        """Take the round's step of this number, from 1; return its loss, or 0 if it was skipped."""
-        self._begin(number)
-        statistics = [(each, each.clone()) for each in self._network.buffers() if self._most_overflows]
-        loss = compute_loss()
-        value = float(loss.detach())
-        self._count_overflow(value)
-        self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
-        self._scaler.step(self._optimizer)
-        self._scaler.update()
-        if not self._overflows:
-            return value
-        for buffer, before in statistics:  # the overflow has also entered the running statistics
-            buffer.copy_(before)
-        return 0.0
+    def step(
+        self,
+        number: int,
+        compute_loss: Callable[[], torch.Tensor],
+        penalty: Callable[[], torch.Tensor | float] | None = None,
+    ) -> float | None:
+        """Take the round's step of this number, from 1.
+
+        Args:
+            number: for the warm-up.
+            compute_loss: runs the network on the step's batch; called again if the step is repeated.
+            penalty: returns a term that is minimised with the loss, but not reported.
+
+        Returns:
+            The loss, or None if the step was skipped.
+
+        Raises:
+            RefusedError: TRAINING_FAILED if the loss is not finite; in float16 only after too many skipped steps.
+        """
+        first_scale = self._scaler.get_scale()
+        statistics = [(each, each.clone()) for each in self._network.buffers() if self._scaler.is_enabled()]
+        while True:
+            self._begin(number)
+            loss = compute_loss()
+            value = float(loss.detach())
+            if math.isfinite(value) and self._descend(loss + penalty() if penalty else loss):
+                self._overflows = 0
+                return value
+            del loss  # its graph would double the memory of the next attempt
+            for buffer, before in statistics:  # the attempt has entered the running statistics
+                buffer.copy_(before)
+            if not math.isfinite(value) or self._scaler.get_scale() < _LEAST_SCALE:
+                break
+        if self._scaler.get_scale() != first_scale:
+            self._scaler.update(first_scale)
+        self._count_overflow("the gradient overflowed" if math.isfinite(value) else f"the loss became {value}")
+        return None
 
     def step_along(self, number: int, set_gradient: Callable[[], None]) -> None:
         """Take the round's step of this number along the gradient that a function sets, such as a private one."""
@@ -137,8 +171,19 @@ class Stepper:
             group["lr"] = rate * min(1.0, number / self._warmup)
         self._optimizer.zero_grad(set_to_none=True)
 
-    def _count_overflow(self, loss: float) -> None:
-        self._overflows = 0 if math.isfinite(loss) else self._overflows + 1
+    def _descend(self, loss: torch.Tensor) -> bool:
+        """Change the weights; or, if the gradient overflows in float16, halve the loss scale and return False."""
+        scale = self._scaler.get_scale()
+        self._scaler.scale(loss).backward()  # type: ignore[no-untyped-call]
+        if self._largest_gradient is not None:
+            self._scaler.unscale_(self._optimizer)
+            torch.nn.utils.clip_grad_norm_(trained_parameters(self._network), self._largest_gradient)
+        self._scaler.step(self._optimizer)
+        self._scaler.update()
+        return self._scaler.get_scale() >= scale
+
+    def _count_overflow(self, cause: str) -> None:
+        self._overflows += 1
         if self._overflows > self._most_overflows:
-            detail = f"the loss became {loss}; lower training.optimizer.lr, or set training.amp to false"
+            detail = f"{cause}; lower training.optimizer.lr, or set training.amp to false"
             raise RefusedError(Reason.TRAINING_FAILED, detail)

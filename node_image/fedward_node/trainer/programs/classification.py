@@ -22,6 +22,7 @@ from fedward_imaging.datasets.examples import Example
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.pretrained import find_weights
+from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan, seed_of
@@ -113,6 +114,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     if device.type != "cpu" and plan.rounds.count and not plan.is_external(job.site):
         try_step(network, plan)
     cases = load_pictures(job, plan, threads)
+    precision = Precision.of(network, plan.training)
 
     def score(examples: Sequence[Example[Pictures]], task: fedward.Task) -> fedward.Scores:
         logits = []
@@ -129,7 +131,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
             task.submit_test(score(cases.test, task))
             continue
         metrics = score(cases.validation, task) if task.evaluates else None
-        steps, loss = fine_tune(network, cases.training, plan, task) if task.trains else (0, np.nan)
+        steps, loss = fine_tune(network, cases.training, plan, task, precision) if task.trains else (0, np.nan)
         if not task.stopped:
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss)
 

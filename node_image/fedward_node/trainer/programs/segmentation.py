@@ -15,6 +15,7 @@ from fedward_imaging.datasets.dataset import patients_of
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
+from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.dp_sgd import DpSgd
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
@@ -72,6 +73,7 @@ def main() -> None:
     )
     federation.test_cases = len(cases.test)
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
+    precision = Precision.of(network, plan.training)
     for task in federation:
         task.load(network)
         repair_variances(network)
@@ -87,10 +89,10 @@ def main() -> None:
                 task.check_metrics(metrics)
                 checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json(), votes=ballot.votes())
         if task.trains and not task.stopped:
-            train(network, cases.training, plan, task, checkpoint, private)
+            train(network, cases.training, plan, task, checkpoint, private, precision)
             _cast_votes(network, plan, checkpoint.state.get("votes"))
         if not task.stopped:
-            steps = checkpoint.state.get("steps", 0)
+            steps = checkpoint.state.get("steps", 0) - checkpoint.state.get("skipped", 0)
             loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)
             privacy_loss = private.privacy_loss(task.round * steps) if private and steps else {}
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss, **privacy_loss)
