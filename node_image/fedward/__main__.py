@@ -19,6 +19,7 @@ from bdb import BdbQuit
 from pathlib import Path
 
 from fedward.client import VARIABLE, DivergedError, job
+from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_protocol.files import is_full
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -69,9 +70,8 @@ def explain(error: Exception) -> RefusedError:
         return error
     if is_full(error):
         return RefusedError(Reason.STORAGE_FULL, "the training program cannot write; the site's log has the details")
-    if type(error).__name__ == "OutOfMemoryError":  # of torch, which a program need not import
-        detail = "lower model.auto.memory to the size of the smallest card, or reduce the batch size or the patch"
-        return RefusedError(Reason.GPU_OUT_OF_MEMORY, detail)
+    if is_gpu_out_of_memory(error):
+        return gpu_out_of_memory()
     if isinstance(error, ModuleNotFoundError):
         detail = f"the program needs the Python package {error.name}, which is not installed in the trainer image"
         return RefusedError(Reason.TRAINING_FAILED, detail)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import itertools
 import math
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,6 +17,7 @@ import torch
 from monai.data.utils import compute_importance_map
 from numpy.typing import NDArray
 
+from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.layouts import region_names
@@ -133,9 +133,7 @@ def segment_without_postprocessing(
 
     for tile in halved_until(origin.box, lambda box: count(box) <= max(most_logits, room)):
         fits_device = count(tile) <= max(_STITCHED_ON_GPU, room)
-        logits = None
-        with suppress(torch.OutOfMemoryError):  # another process may have taken the room
-            logits = _stitch(network, image, source(tile), plan, device) if fits_device else None
+        logits = _stitch_if_it_fits(network, image, source(tile), plan, device) if fits_device else None
         if logits is None:
             logits = _stitch(network, image, source(tile), plan, torch.device("cpu"))
         for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= _BLOCK_VOXELS):
@@ -161,6 +159,18 @@ def _windows(shape: Sequence[int], patch: Sequence[int]) -> Iterable[Box]:
             starts = [*range(0, length - size, max(1, int(size * (1 - OVERLAP)))), length - size]
         sides.append([slice(start, start + size) for start in starts])
     return itertools.product(*sides)
+
+
+def _stitch_if_it_fits(
+    network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan, device: torch.device
+) -> torch.Tensor | None:
+    """Return the logits of a tile, or None if another process has taken their room on the GPU."""
+    try:
+        return _stitch(network, image, tile, plan, device)
+    except RuntimeError as error:
+        if not is_gpu_out_of_memory(error):
+            raise
+    return None
 
 
 def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan, device: torch.device) -> torch.Tensor:

@@ -43,12 +43,17 @@ def prepare_device() -> tuple[torch.device, int]:
 def choose_algorithms(device: torch.device) -> None:
     """Compute repeatably on a CPU, and fast on a GPU.
 
-    On a GPU some 3D operations have no deterministic form, and that of trilinear upsampling is slow.
+    On a GPU some 3D operations have no deterministic form, and that of trilinear upsampling is slow. cuDNN's search for
+    the fastest algorithm can run out of memory, from which torch does not recover on a MIG slice.
     """
     is_gpu = device.type == "cuda"
     torch.use_deterministic_algorithms(not is_gpu)
     torch.backends.cudnn.deterministic = not is_gpu
-    torch.backends.cudnn.benchmark = is_gpu
+    torch.backends.cudnn.benchmark = is_gpu and not _is_mig_slice(device)
+
+
+def _is_mig_slice(device: torch.device) -> bool:
+    return torch.cuda.is_available() and "MIG" in torch.cuda.get_device_name(device).split()
 
 
 def _allowed_cores() -> int:

@@ -35,6 +35,7 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 import fedward
+from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.bundle import is_case_list, path_in_bundle
 from fedward_protocol.plan import metric_name, seed_of
@@ -276,6 +277,8 @@ class Bundle:
         text = type(cause).__name__
         if isinstance(cause, RefusedError):
             return cause
+        if is_gpu_out_of_memory(error):
+            return gpu_out_of_memory()
         if isinstance(cause, FileNotFoundError) and self._missing:
             text = f"put {' and '.join(self._missing)} into the data set's folder"
         elif not has_data or isinstance(cause, ImportError | NameError):

@@ -83,11 +83,57 @@ def test_a_step_leaves_room_for_the_driver(data, network, memory_gib):
     assert 0.25 < share <= 0.85
 
 
-def test_running_out_of_gpu_memory_has_its_own_reason_and_remedy():
+ASSERTION = 'NVML_SUCCESS == r INTERNAL ASSERT FAILED at "/pytorch/c10/cuda/{}.cpp":1407, please report a bug'
+FULL = [
+    ("OutOfMemoryError", "CUDA out of memory"),
+    ("RuntimeError", ASSERTION.format("CUDACachingAllocator")),
+    ("AcceleratorError", "CUDA error: out of memory\nCUDA kernel errors might be asynchronously reported"),
+    ("RuntimeError", "CUDA error: CUBLAS_STATUS_ALLOC_FAILED when calling `cublasCreate(handle)`"),
+]
+OTHERS = [
+    ("RuntimeError", ASSERTION.format("PeerToPeerAccess")),
+    ("RuntimeError", "DefaultCPUAllocator: can't allocate memory: you tried to allocate 8 bytes"),
+    ("AcceleratorError", "CUDA error: an illegal memory access was encountered"),
+]
+
+
+def error_of(kind, text):
     import torch
 
+    return getattr(torch, kind, RuntimeError)(text)
+
+
+@pytest.mark.parametrize(("kind", "text"), FULL)
+def test_running_out_of_gpu_memory_has_its_own_reason_and_remedy(kind, text):
     from fedward.__main__ import explain
 
-    refused = explain(torch.OutOfMemoryError("CUDA out of memory"))
-    assert refused.reason == "GpuOutOfMemory"
-    assert "model.auto.memory" in refused.detail
+    wrapped = RuntimeError("applying transform")  # as MONAI raises it
+    wrapped.__cause__ = error_of(kind, text)
+    for refused in map(explain, (wrapped.__cause__, wrapped)):
+        assert refused.reason == "GpuOutOfMemory"
+        assert "model.auto.memory" in refused.detail
+
+
+@pytest.mark.parametrize(("kind", "text"), FULL + OTHERS)
+def test_inference_tries_again_in_main_memory_only_if_the_gpu_is_full(kind, text):
+    import torch
+    from tests.unit.imaging.segmentation.factories import a_plan
+
+    from fedward_imaging.segmentation.inference import predict
+
+    plan = a_plan(patch=[8, 8, 8])
+    torch.manual_seed(0)
+    network = torch.nn.Conv3d(1, 2, 1)
+    image = torch.randn(1, 8, 8, 8)
+    expected = predict(network, image, plan)
+
+    def fail_once(*_):
+        hook.remove()
+        raise error_of(kind, text)
+
+    hook = network.register_forward_pre_hook(fail_once)
+    if (kind, text) in FULL:
+        assert (predict(network, image, plan) == expected).all()
+    else:
+        with pytest.raises(RuntimeError, match=text[:12]):
+            predict(network, image, plan)
