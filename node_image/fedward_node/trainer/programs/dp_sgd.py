@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import torch
@@ -54,6 +55,18 @@ class DpSgd:
             parameters: of the network.
             losses: one for each patient, computed one after the other, so that only one graph is in memory.
         """
+        # The noise does not depend on the patients, so a thread draws it while their gradients are computed.
+        with ThreadPoolExecutor(1) as thread:
+            noises = [thread.submit(self._random.normal, each.numel()) for each in parameters]
+            sums = self._clipped_sums(parameters, losses)
+        deviation = self.noise_multiplier * self._settings.max_grad_norm
+        for total, drawn, each in zip(sums, noises, parameters, strict=True):
+            noise = torch.from_numpy(drawn.result()).view_as(total).to(total)
+            each.grad = (total + deviation * noise) / (self._rate * self._patients)
+
+    def _clipped_sums(
+        self, parameters: Sequence[torch.nn.Parameter], losses: Iterable[torch.Tensor]
+    ) -> list[torch.Tensor]:
         sums = [torch.zeros_like(each) for each in parameters]
         for loss in losses:
             loss.backward()  # type: ignore[no-untyped-call]
@@ -64,10 +77,7 @@ class DpSgd:
                 if is_finite and each.grad is not None:
                     total += each.grad
                 each.grad = None
-        deviation = self.noise_multiplier * self._settings.max_grad_norm
-        for total, each in zip(sums, parameters, strict=True):
-            noise = torch.from_numpy(self._random.normal(total.numel())).view_as(total).to(total)
-            each.grad = (total + deviation * noise) / (self._rate * self._patients)
+        return sums
 
     def privacy_loss(self, steps: int) -> dict[str, float]:
         """Return the ε and δ of so many steps, as arguments of `task.submit`."""

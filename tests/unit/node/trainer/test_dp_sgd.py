@@ -1,6 +1,7 @@
 """Differential privacy for patients: the step, its cost, and the built-in program that uses it."""
 
 import math
+import secrets
 from types import SimpleNamespace
 
 import numpy as np
@@ -81,6 +82,22 @@ def test_noise_is_added_even_if_no_patient_was_drawn_and_differs_between_runs():
     first, second = (gradient(dp_sgd(noiseMultiplier=3.0, maxGradNorm=0.5), [], 100_000) for _ in range(2))
     assert [first.std(), second.std()] == pytest.approx([3.0 * 0.5 / 2] * 2, rel=0.02)
     assert abs(np.corrcoef(first, second)[0, 1]) < 0.02
+
+
+def test_each_parameter_and_step_gets_the_next_noise_of_the_secret_key(monkeypatch):
+    import torch
+
+    from fedward_node.noise import Random
+
+    monkeypatch.setattr(secrets, "token_bytes", bytes)
+    private = dp_sgd(noiseMultiplier=2.0, maxGradNorm=1.0)  # the mean over two patients then has a deviation of 1
+    parameters = [torch.nn.Parameter(torch.zeros(shape)) for shape in ((300, 301), (5,), (5,))]
+    expected = Random(bytes(32))
+
+    for _ in range(2):
+        private.set_gradient(parameters, [])
+        for each in parameters:
+            assert np.array_equal(each.grad.flatten(), expected.normal(each.numel()).astype(np.float32))
 
 
 def test_patients_are_drawn_independently():
