@@ -19,6 +19,7 @@ from fedward_imaging.classification.network import Network
 from fedward_imaging.datasets.examples import Example
 from fedward_imaging.training.layers import trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
+from fedward_imaging.training.transfer import copy_ahead
 from fedward_protocol.classifier import logit_counts
 from fedward_protocol.plan import Plan, Training, generator
 
@@ -60,12 +61,13 @@ def fine_tune(
 
     network.train()
     losses: list[float] = []
-    batches = itertools.islice(_batches(len(examples), training.batch_size, task.seed), steps)
-    for number, indices in enumerate(batches, 1):
+    order = itertools.islice(_batches(len(examples), training.batch_size, task.seed), steps)
+    batches = ([examples[index] for index in indices] for indices in order)
+    loaded = ((batch, [example.kept() for example in batch]) for batch in batches)
+    for number, (batch, kept) in enumerate(copy_ahead(loaded, device), 1):
         if task.stopped:
             break
-        batch = [examples[index] for index in indices]
-        pictures = [augment(example.kept().to(device), plan, random) for example in batch]
+        pictures = [augment(each, plan, random) for each in kept]
         classes = torch.from_numpy(classes_in(batch)).to(device)
         loss = stepper.step(number, partial(loss_of, pictures, classes), partial(task.proximal_term, network))
         if loss is not None:

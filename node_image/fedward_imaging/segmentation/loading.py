@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import time
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -14,6 +15,7 @@ from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.sampling import Index, Sampler, Samples
 from fedward_imaging.segmentation.specification import volume_patch
 from fedward_imaging.segmentation.transforms import mirrored_axes
+from fedward_imaging.training.transfer import copy_ahead
 from fedward_protocol.plan import Plan
 
 _PREFETCHED_BYTES = 2**30
@@ -61,10 +63,19 @@ def load_batches(
     workers = min(workers, room)
     ahead = min(room // workers, max(2, plan.training.batch_size // size)) if workers else None
     loader = DataLoader(
-        sampler, batch_size=None, sampler=groups, num_workers=workers, collate_fn=_unchanged, prefetch_factor=ahead
+        sampler,
+        batch_size=None,
+        sampler=groups,
+        num_workers=workers,
+        collate_fn=_unchanged,
+        prefetch_factor=ahead,
+        pin_memory=device.type == "cuda",
     )
     loaded = iter(loader)  # draws from torch's generator, so it must come before an epoch is seeded
-    crops = (crop for samples in _timed(loaded, waits) for crop in augment(samples, sampler.patch, device))
+    # DP-SGD takes one patient at a time, so its batch may be far larger than the GPU's memory.
+    groups_at_once = 1 if plan.training.differential_privacy else math.ceil(plan.training.batch_size / size)
+    copied = copy_ahead(((each, each.tensors()) for each in _timed(loaded, waits)), device, groups_at_once)
+    crops = (crop for each, tensors in copied for crop in augment(each.with_tensors(tensors), sampler.patch, device))
     for batch in batches:
         yield itertools.islice(crops, len(batch))
 

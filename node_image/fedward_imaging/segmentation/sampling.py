@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 import numpy as np
@@ -69,6 +69,19 @@ class Samples:
     labels: torch.Tensor
     parts: torch.Tensor
     part_counts: list[int]
+
+    def tensors(self) -> list[torch.Tensor]:
+        """Return images, labels and parts."""
+        return [self.images, self.labels, self.parts]
+
+    def with_tensors(self, tensors: Sequence[torch.Tensor]) -> Samples:
+        """Return the same samples with copies of their `tensors`."""
+        images, labels, parts = tensors
+        return replace(self, images=images, labels=labels, parts=parts)
+
+    def pin_memory(self) -> Samples:
+        """Return a copy that a GPU can read by itself. A DataLoader calls this in a thread of its own."""
+        return self.with_tensors([each.pin_memory() for each in self.tensors()])
 
 
 class Sampler(torch.utils.data.Dataset[Samples]):

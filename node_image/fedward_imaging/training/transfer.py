@@ -1,0 +1,67 @@
+"""Copy the next batch to a GPU while it computes the current one."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from typing import TypeVar
+
+import torch
+
+T = TypeVar("T")
+
+
+def copy_ahead(
+    items: Iterable[tuple[T, Sequence[torch.Tensor]]], device: torch.device, ahead: int = 1
+) -> Iterator[tuple[T, list[torch.Tensor]]]:
+    """Yield the items in their order, with their tensors on a device.
+
+    Args:
+        items: pairs of anything and of tensors in main memory.
+        device: a CPU needs no copies, so nothing is read ahead for it.
+        ahead: so many further items are on their way when one is yielded.
+    """
+    ahead = 0 if device.type == "cpu" else ahead
+    started: deque[tuple[T, _Copy]] = deque()
+    for item, tensors in items:
+        started.append((item, _Copy(tensors, device)))
+        if len(started) > ahead:
+            yield _finish_oldest(started)
+    while started:
+        yield _finish_oldest(started)
+
+
+def _finish_oldest(started: deque[tuple[T, _Copy]]) -> tuple[T, list[torch.Tensor]]:
+    item, copy = started.popleft()
+    return item, copy.finish()
+
+
+class _Copy:
+    """Tensors on their way to a device. With CUDA, they travel from pinned memory on a second stream."""
+
+    def __init__(self, tensors: Sequence[torch.Tensor], device: torch.device) -> None:
+        self._device = device
+        self._arrived: torch.cuda.Event | None = None
+        if device.type != "cuda":
+            self._tensors = [each.to(device) for each in tensors]
+            return
+        stream = _second_stream(device)
+        with torch.cuda.stream(stream):
+            self._tensors = [each.pin_memory().to(device, non_blocking=True) for each in tensors]
+        self._arrived = stream.record_event()
+
+    def finish(self) -> list[torch.Tensor]:
+        """Return the tensors. What the device computes from now on waits for them; this process does not."""
+        if self._arrived is not None:
+            computing = torch.cuda.current_stream(self._device)
+            computing.wait_event(self._arrived)
+            for each in self._tensors:
+                each.record_stream(computing)  # or a later copy could overwrite it while it is still read
+        return self._tensors
+
+
+@cache
+def _second_stream(device: torch.device) -> torch.cuda.Stream:
+    """Return the same stream in every round, because torch keeps freed memory for the stream that had it."""
+    return torch.cuda.Stream(device)  # type: ignore[no-untyped-call]
