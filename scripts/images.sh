@@ -6,6 +6,7 @@
 #
 # Needs buildah (as root, or within `buildah unshare`) or docker. BASE_IMAGE names an image with Python 3.11 and pip to
 # build from. The default is python:3.11-slim, or an image made by mmdebstrap if no registry answers.
+# HF_ENDPOINT names a mirror of Hugging Face, and TORCH_INDEX one of PyTorch's index for CUDA 12.
 # PLATFORM is that of the clusters, linux/amd64 by default. CUDA12=1 adds trainer-cuda12, for older GPUs and drivers.
 set -euo pipefail
 shopt -s inherit_errexit
@@ -60,11 +61,15 @@ base_image() {
 }
 
 build_images() {
-  local base name id tag
+  local base name id tag arguments mirror
   base=$(base_image)
   for name in "$@"; do
     tag=localhost/fedward-$name:$version
-    if ! id=$(build --build-arg BASE_IMAGE="$base" -f "${folders[$name]}/Dockerfile" --target "$name" --tag "$tag" . 2>"$cache/log"); then
+    arguments=(--build-arg BASE_IMAGE="$base")
+    for mirror in HF_ENDPOINT TORCH_INDEX; do
+      [[ $name != trainer* || -z ${!mirror:-} ]] || arguments+=(--build-arg "$mirror=${!mirror}")
+    done
+    if ! id=$(build "${arguments[@]}" -f "${folders[$name]}/Dockerfile" --target "$name" --tag "$tag" . 2>"$cache/log"); then
       cat "$cache/log" >&2
       return 1
     fi

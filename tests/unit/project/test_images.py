@@ -1,6 +1,8 @@
 """The Dockerfiles, the charts and scripts/images.sh agree."""
 
+import os
 import re
+import subprocess
 import tomllib
 from pathlib import Path
 
@@ -24,6 +26,30 @@ def test_images_run_as_the_user_that_the_charts_set(name):
 def test_the_script_builds_every_image():
     lists = re.findall(r"images\+?=\((.*)\)$", (ROOT / "scripts/images.sh").read_text(), re.MULTILINE)
     assert set(" ".join(lists).split()) == set(STAGES)
+
+
+BUILDAH = """#!/bin/sh
+for last; do :; done
+case $1 in
+  build) echo "$*" >>"$XDG_CACHE_HOME/builds" ;;
+  push) touch "$(echo "$last" | cut -d: -f2)" ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("mirrors", [{}, {"HF_ENDPOINT": "https://hf.example", "TORCH_INDEX": "https://torch.example"}])
+def test_the_script_passes_mirrors_to_the_trainers_builds_only(mirrors, tmp_path):
+    (tmp_path / "buildah").write_text(BUILDAH)
+    (tmp_path / "buildah").chmod(0o755)
+    base = {"BASE_IMAGE": "base"}
+    variables = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "XDG_CACHE_HOME": str(tmp_path)} | base | mirrors
+
+    subprocess.run([ROOT / "scripts/images.sh", "gateway", "trainer", "trainer-cuda12"], env=variables, check=True)
+
+    builds = (tmp_path / "builds").read_text().splitlines()
+    passed = [dict(re.findall(r"--build-arg (\w+)=(\S*)", each)) for each in builds]
+    assert passed == [base, base | mirrors, base | mirrors]
+    assert mirrors.keys() <= set(re.findall(r"^ARG (\w+)", (ROOT / "node_image/Dockerfile").read_text(), re.MULTILINE))
 
 
 def test_both_trainer_images_differ_only_in_their_packages():
