@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 NAME = "Dataset001_Organ"
+CONFIGURATION = "3d_fullres"
 
 
 def prepare(data, folder):

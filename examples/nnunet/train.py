@@ -4,7 +4,12 @@
 #   python examples/made_up_data.py volumes data/volumes
 #   python examples/nnunet/plan.py data/volumes/north
 #   fedward run examples/nnunet/train.py --site north=data/volumes/north --site south=data/volumes/south \
-#     --set training.localSteps=250 --set evaluation.metric=dice
+#     --set training.localSteps=250 --set evaluation.metric=dice --out out/nnunet
+#
+# Then predict with nnU-Net alone. It takes scans that are named like case_0000.nii.gz.
+#
+#   python examples/nnunet/export.py out/nnunet out/nnunet-results
+#   nnUNet_results=out/nnunet-results nnUNetv2_predict -d 1 -c 3d_fullres -f all -i scans -o labels -device cpu
 
 import json
 import os
@@ -14,12 +19,10 @@ import torch
 from nnunetv2.experiment_planning.plan_and_preprocess_api import preprocess
 from nnunetv2.training.nnUNetTrainer.nnUNetTrainer import nnUNetTrainer
 from nnunetv2.utilities.plans_handling.plans_handler import PlansManager
-from plan import NAME, prepare
+from plan import CONFIGURATION, NAME, prepare
 from plans import DESCRIPTION, PLANS
 
 import fedward
-
-CONFIGURATION = "3d_fullres"
 
 # On a GPU nnU-Net calls torch.compile, which needs a C compiler; the trainer image has none.
 os.environ.setdefault("nnUNet_compile", "false")

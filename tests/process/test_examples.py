@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import nibabel
 import pytest
 from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
 from dp_accounting.rdp import RdpAccountant
@@ -37,25 +38,51 @@ def run(command: str, folder: Path, *more: str) -> str:
     return done.stdout
 
 
+def header_commands(example: str) -> list[str]:
+    header = re.sub(r"\\\n# +", "", (ROOT / "examples" / example).read_text())
+    return re.findall(r"^#   ((?:python|fedward|nnUNet_results=\S+) .*)$", header, re.MULTILINE)
+
+
 @pytest.mark.parametrize(
-    ("example", "metric", "settings"),
+    ("example", "metric"),
     [
-        ("classification/train.py", "accuracy", ()),
-        ("classification/study.py", "accuracy", ()),
-        ("segmentation_3d/train.py", "dice", ()),
-        ("spleen.yaml", "dice", ()),
-        ("nnunet/train.py", "dice", ("--set=training.localSteps=2",)),
+        ("classification/train.py", "accuracy"),
+        ("classification/study.py", "accuracy"),
+        ("segmentation_3d/train.py", "dice"),
+        ("spleen.yaml", "dice"),
     ],
 )
-def test_the_commands_in_an_examples_header_work(tmp_path, example, metric, settings):
-    header = re.sub(r"\\\n# +", "", (ROOT / "examples" / example).read_text())
-    *prepare, federate = re.findall(r"^#   ((?:python|fedward) .*)$", header, re.MULTILINE)
+def test_the_commands_in_an_examples_header_work(tmp_path, example, metric):
+    *prepare, federate = header_commands(example)
     for command in prepare:
         run(command, tmp_path)
-    run(federate, tmp_path, "--out=out", "--set=rounds.count=1", *settings)
-    result = read_result(tmp_path / "out")
+    run(federate, tmp_path, "--out=out", "--set=rounds.count=1")
+    check_completed(tmp_path / "out", metric)
+
+
+def check_completed(out: Path, metric: str) -> None:
+    result = read_result(out)
     assert (result.state, result.rounds_done) == ("Completed", 1)
     assert all(metric in site.metrics for site in result.sites)
+
+
+def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(tmp_path):
+    *prepare, federate, export, predict = header_commands("nnunet/train.py")
+    for command in prepare:
+        run(command, tmp_path)
+    run(federate, tmp_path, "--set=rounds.count=1", "--set=training.localSteps=2")
+    check_completed(tmp_path / "out/nnunet", "dice")
+    run(export, tmp_path)
+    scan = min((tmp_path / "data/volumes/south/imagesTr").iterdir())
+    (tmp_path / "scans").mkdir()
+    shutil.copyfile(scan, tmp_path / "scans/case_0000.nii.gz")
+
+    variable, program, *arguments = shlex.split(predict)
+    in_one_process = ("-npp", "0", "-nps", "0")
+    command = ["env", variable, Path(sys.executable).with_name(program), *arguments, *in_one_process]
+    subprocess.run(command, cwd=tmp_path, check=True)
+
+    assert nibabel.load(tmp_path / "labels/case.nii.gz").shape == nibabel.load(scan).shape
 
 
 def change(script: str, number: int, *, undo: bool = False) -> str:
