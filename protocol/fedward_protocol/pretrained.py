@@ -15,6 +15,7 @@ class PretrainedWeights:
         sha256: of the file.
         licence: as an SPDX identifier.
         origin: who trained the weights, and on what.
+        caveat: what may restrict their use despite that licence.
     """
 
     name: str
@@ -22,10 +23,16 @@ class PretrainedWeights:
     sha256: str
     licence: str
     origin: str
+    caveat: str | None = None
 
     def credit(self) -> str:
         """Return name, origin and licence for a plan or a model card."""
-        return f"{self.name} ({self.origin}; {self.licence})"
+        terms = f"{self.licence}, but {self.caveat}" if self.caveat else self.licence
+        return f"{self.name} ({self.origin}; {terms})"
+
+
+_IMAGENET = "their author advises that ImageNet's terms, non-commercial research only, be assumed to apply"
+"""From the section on licences in the README of timm."""
 
 
 RESNET_18 = PretrainedWeights(
@@ -34,6 +41,7 @@ RESNET_18 = PretrainedWeights(
     sha256="80c49dee3da4822c009c5a7fe591e9223c5a2cfcf95a4067ca4dfb5a7b89c612",
     licence="Apache-2.0",
     origin="trained on ImageNet by Wightman et al.",
+    caveat=_IMAGENET,
 )
 
 MOBILENET_V3 = PretrainedWeights(
@@ -42,6 +50,7 @@ MOBILENET_V3 = PretrainedWeights(
     sha256="f425af34cc1cead2b5d6211f789a1f30b94835dc32f9c0fcc5a916e4fd2dde85",
     licence="Apache-2.0",
     origin="trained on ImageNet by Wightman et al.",
+    caveat=_IMAGENET,
 )
 
 DINOV2_SMALL = PretrainedWeights(

@@ -85,7 +85,7 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
 async def write_checkpoint(
     folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
 ) -> None:
-    """Write the `models/model.pt` that a bundle's own inference reads. Only its network has the integer buffers."""
+    """Write the `models/model.pt` that MONAI's tools read. Only the bundle's network has the integer buffers."""
     if (folder.bundle / "models" / "model.pt").exists():
         return
     log = folder.log("checkpoint")

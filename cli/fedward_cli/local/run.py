@@ -236,7 +236,7 @@ class _Run:
             await extras.train_baselines(self.folder, sites, train, say)
         if plan.model.is_built_in and report:
             await extras.draw_examples(self.folder, plan, sites, train)
-        if plan.model.bundle:
+        if (self.folder.bundle / "load.py").exists():
             await extras.write_checkpoint(self.folder, self.supervisor, say, self.forkserver)
         if report:
             from fedward_cli.report import write_report

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fedward.weights import read_weights
+from fedward_cli.runs.bundle_metadata import notice
 from fedward_cli.runs.folder import Folder
 from fedward_cli.runs.label_values import read_label_values
 from fedward_cli.runs.monai_bundle import bundle_files
@@ -33,10 +34,7 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
     """Write a classifier. A linear head gets its backbone if this machine has it, and loses the solver's gradients."""
     description = describe(plan, None, thresholds).model_dump(mode="json", by_alias=True)
-    files = {DESCRIPTION: json.dumps(description, indent=2) + "\n"}
-    if plan.model.network and plan.model.network.pretrained:
-        files["NOTICE"] = f"This model is built on {DINOV2_SMALL.credit()}.\n"
-    write_files(folder.bundle, files)
+    write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})
     weights = _cleared_weights(folder)
     if not architecture_of(plan.model).is_frozen:
         _link(folder.model, weights)

@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from importlib import resources
-from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
+from fedward_cli.runs.bundle_metadata import licence, metadata, notice
 from fedward_imaging.datasets.layouts import region_names
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
-from fedward_imaging.segmentation.specification import is_softmax, network_arguments, output_names
+from fedward_imaging.segmentation.specification import is_softmax, network_arguments
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
@@ -85,8 +85,10 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     values = plan.data.label_values or label_values
     return {
         **_sources(network),
+        **notice(plan),
+        "LICENSE": licence(plan),
         DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
-        "configs/metadata.json": _json(_metadata(plan, network)),
+        "configs/metadata.json": _json(metadata(plan, network)),
         "configs/inference.json": _json(_inference(plan, network, values)),
         "load.py": _loader("inference.json"),
     }
@@ -103,45 +105,6 @@ def _sources(network: Network) -> dict[str, str]:
 
 def _loader(config: str) -> str:
     return _LOADER.replace("{config}", config).replace("{votes}", LARGEST_COMPONENT_VOTES)
-
-
-def _metadata(plan: Plan, network: Network) -> dict[str, Any]:
-    channels = plan.data.modalities
-    outputs = output_names(plan)
-    return {
-        "version": "1.0.0",
-        "changelog": {"1.0.0": f"trained by {plan.job.name}, {plan.rounds.count} rounds at {len(plan.sites)} sites"},
-        "monai_version": _monai_version(),
-        "task": f"segmentation of {', '.join(region_names(plan.data))}",
-        "description": f"{network.name} trained with federated learning; no scan left its hospital",
-        "fedward": DESCRIPTION,
-        "data_type": "nifti",
-        "network_data_format": {
-            "inputs": {
-                "image": {
-                    "type": "image",
-                    "format": "magnitude",
-                    "modality": ", ".join(channels),
-                    "num_channels": len(channels),
-                    "spatial_shape": list(plan.training.patch),
-                    "dtype": "float32",
-                    "is_patch_data": True,
-                    "channel_def": {str(index): name for index, name in enumerate(channels)},
-                }
-            },
-            "outputs": {
-                "pred": {
-                    "type": "image",
-                    "format": "segmentation",
-                    "num_channels": len(outputs),
-                    "spatial_shape": list(plan.training.patch),
-                    "dtype": "float32",
-                    "is_patch_data": True,
-                    "channel_def": {str(index): name for index, name in enumerate(outputs)},
-                }
-            },
-        },
-    }
 
 
 def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
@@ -238,13 +201,6 @@ def _postprocessing(plan: Plan, label_values: Sequence[LabelValue] | None) -> li
         saving["squeeze_end_dims"] = False  # MONAI 1.6.1 fails to write a squeezed slice
         steps.append({"_target_": "ResampleToMatchd", "key_dst": "scan", "mode": "nearest"})
     return [step | {"keys": "pred"} for step in (*steps, saving)]
-
-
-def _monai_version() -> str:
-    try:
-        return version("monai")
-    except PackageNotFoundError:
-        return "1.6.0"
 
 
 def _json(document: dict[str, Any]) -> str:

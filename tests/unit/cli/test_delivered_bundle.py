@@ -2,11 +2,20 @@
 
 import json
 import runpy
+import tomllib
+from pathlib import Path
 
 import pytest
+from tests.unit.cli.test_guarantees import card_of
+from tests.unit.protocol.configuration.factories import job_spec, named, plan_for
+from tests.unit.protocol.configuration.test_slices import PICTURES
 
+from fedward_autoconfig import configure
+from fedward_cli.runs.bundle_metadata import lowest_version
+from fedward_cli.runs.folder import Folder
 from fedward_cli.runs.monai_bundle import bundle_files
 from fedward_protocol.plan import Bundle, Model, Network
+from fedward_protocol.plan.model import SLICE_NETWORKS
 
 ARGS = {"channels": [4, 8], "strides": [2], "num_res_units": 1, "norm": "instance"}
 
@@ -70,6 +79,61 @@ def test_channels_are_named_in_the_order_of_the_modalities(plan):
     formats = metadata["network_data_format"]
     assert list(formats["inputs"]["image"]["channel_def"].values()) == list(plan.data.modalities)
     assert formats["outputs"]["pred"]["channel_def"]["2"] == "et"
+
+
+@pytest.mark.torch
+def test_the_metadata_has_what_monai_requires_and_describes_the_network(bundle):
+    from monai.bundle import verify_net_in_out
+    from monai.bundle.utils import DEFAULT_METADATA
+
+    metadata = json.loads((bundle / "configs/metadata.json").read_text())
+
+    assert all(metadata[key] for key in ("schema", *DEFAULT_METADATA))
+    assert metadata["pytorch_version"] == DEFAULT_METADATA["pytorch_version"]
+    # The keys of a tensor, from "MONAI Bundle Specification" in MONAI's documentation.
+    keys = {"type", "format", "modality", "num_channels", "spatial_shape", "dtype", "value_range", "is_patch_data"}
+    for side in metadata["network_data_format"].values():
+        assert all(each.keys() == keys | {"channel_def"} for each in side.values())
+    assert "no licence" in (bundle / "LICENSE").read_text()
+    verify_net_in_out(
+        "network_def", str(bundle / "configs/metadata.json"), str(bundle / "configs/inference.json"), "cpu"
+    )
+
+
+def test_each_package_has_a_version_also_where_it_is_not_installed(plan):
+    training = plan.training.model_copy(update={"patch": (32, 32), "largest_component": ("et",)})
+    plan = plan.model_copy(update={"model": Model(network=Network(name="UNETR")), "training": training})
+    packages = json.loads(bundle_files(plan)["configs/metadata.json"])["required_packages_version"]
+    extras = tomllib.loads((Path(__file__).parents[3] / "pyproject.toml").read_text())["project"][
+        "optional-dependencies"
+    ]
+    declared = {each.partition(",")[0] for each in (*extras["node"], *extras["imaging"])}
+
+    assert {"einops", "pillow", "scikit-image"} < packages.keys()
+    assert {f"{name}>={lowest_version(name)}" for name in ("monai", "torch", "numpy", *packages)} <= declared
+
+
+@pytest.mark.parametrize("name", SLICE_NETWORKS)
+def test_a_model_from_imagenet_weights_names_their_caveat(plan, name):
+    def files(**pretrained):
+        return bundle_files(plan.model_copy(update={"model": Model(network=Network(name=name, **pretrained))}))
+
+    delivered = files(pretrained=SLICE_NETWORKS[name].name)
+
+    assert all(part in delivered["NOTICE"] for part in (SLICE_NETWORKS[name].name, "Apache-2.0", "non-commercial"))
+    assert "NOTICE" in delivered["LICENSE"]
+    assert "NOTICE" not in files()
+
+
+def test_plan_and_model_card_have_that_caveat_too(tmp_path):
+    choices = configure(named([PICTURES]), job_spec([PICTURES]), effort="quick", memory_gib=8).choices
+    plan = plan_for(PICTURES, effort="quick")
+    Folder(tmp_path).plan.parent.mkdir(parents=True)
+    Folder(tmp_path).plan.write_bytes(plan.canonical())
+
+    (reason,) = (each.reason for each in choices if each.field == "model.network.pretrained")
+    assert "non-commercial" in reason
+    assert "non-commercial" in card_of(tmp_path, plan)
 
 
 def test_a_researchers_bundle_is_delivered_with_a_loader(plan):

@@ -1,0 +1,100 @@
+"""What a delivered bundle states about itself: the metadata of MONAI's specification, its licence and its notice."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from importlib.metadata import PackageNotFoundError, requires, version
+from typing import Any
+
+from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.segmentation.prediction.description import DESCRIPTION
+from fedward_imaging.segmentation.specification import is_softmax, output_names
+from fedward_protocol.plan import Network, Plan
+from fedward_protocol.pretrained import PRETRAINED
+
+_SCHEMA = "https://github.com/Project-MONAI/MONAI-extra-test-data/releases/download/0.8.1/meta_schema_20240725.json"
+_TRANSFORMERS = ("SwinUNETR", "UNETR")
+_LICENCE = """\
+The weights in models/ come with no licence. Those who trained the model decide on one, within their agreements with
+the hospitals. State it here, and authors and copyright in configs/metadata.json, in the copy that you pass on.
+
+The configuration and the Python files come from Fedward, under the Apache License, Version 2.0:
+https://www.apache.org/licenses/LICENSE-2.0
+"""
+
+
+def metadata(plan: Plan, network: Network) -> dict[str, Any]:
+    """Return `configs/metadata.json` of a segmentation, with the mandatory keys of MONAI's bundle specification."""
+    channels = plan.data.modalities
+    image = _tensor(plan, "magnitude", ", ".join(channels), channels)
+    prediction = _tensor(plan, "labels" if is_softmax(plan) else "classes", "n/a", output_names(plan))
+    return {
+        "schema": _SCHEMA,
+        "version": "1.0.0",
+        "changelog": {"1.0.0": f"trained by {plan.job.name}, {plan.rounds.count} rounds at {len(plan.sites)} sites"},
+        "monai_version": _version("monai"),
+        "pytorch_version": _version("torch"),
+        "numpy_version": _version("numpy"),
+        "required_packages_version": {name: _version(name) for name in _required_packages(plan, network)},
+        "task": f"segmentation of {', '.join(region_names(plan.data))}",
+        "description": f"{network.name} trained with federated learning; no scan left its hospital",
+        "authors": f"the participants of the job {plan.job.name}",
+        "copyright": "not stated; see LICENSE",
+        "fedward": DESCRIPTION,
+        "data_type": "nifti",
+        "network_data_format": {"inputs": {"image": image}, "outputs": {"pred": prediction}},
+    }
+
+
+def licence(plan: Plan) -> str:
+    """Return the file LICENSE, which MONAI requires. Fedward can grant no rights to the weights."""
+    if plan.model.initial:
+        return f"{_LICENCE}\nThe job started from existing weights, whose terms and notices also apply.\n"
+    return f"{_LICENCE}\nNOTICE names the terms of the pretrained weights.\n" if notice(plan) else _LICENCE
+
+
+def notice(plan: Plan) -> dict[str, str]:
+    """Return the file NOTICE by its name if the model is built on pretrained weights, otherwise nothing."""
+    name = plan.model.network and plan.model.network.pretrained
+    return {"NOTICE": f"This model is built on {PRETRAINED[name].credit()}.\n"} if name else {}
+
+
+def _tensor(plan: Plan, kind: str, modality: str, channels: Sequence[str]) -> dict[str, Any]:
+    return {
+        "type": "image",
+        "format": kind,
+        "modality": modality,
+        "num_channels": len(channels),
+        "spatial_shape": list(plan.training.patch),
+        "dtype": "float32",
+        "value_range": [],  # neither standardised intensities nor logits have limits
+        "is_patch_data": True,
+        "channel_def": {str(index): name for index, name in enumerate(channels)},
+    }
+
+
+def _required_packages(plan: Plan, network: Network) -> list[str]:
+    """Return what the bundle's inference needs besides MONAI, PyTorch and NumPy."""
+    packages = ["nibabel", "pytorch-ignite", "safetensors"]
+    if len(plan.training.patch) == 2:
+        packages.append("pillow")
+    if plan.training.largest_component:
+        packages.append("scikit-image")
+    if network.name in _TRANSFORMERS:
+        packages.append("einops")
+    return packages
+
+
+def _version(package: str) -> str:
+    """Return the installed version; on a machine that cannot train, the lowest that Fedward accepts."""
+    try:
+        return version(package).partition("+")[0]
+    except PackageNotFoundError:
+        return lowest_version(package)
+
+
+def lowest_version(package: str) -> str:
+    """Return the lower limit of one of Fedward's own requirements."""
+    limits = (each.partition(";")[0].strip() for each in requires("fedward") or ())
+    own = next(each for each in limits if each.startswith((f"{package}>", f"{package}<")))
+    return own.partition(">=")[2].partition(",")[0]
