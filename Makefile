@@ -74,10 +74,8 @@ kueue: setup    ## test trainers behind a real Kueue, which is built first (afte
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
 	@$(BIN)/pytest -q tests/installs.py
-gpu: setup      ## train and predict on this machine's GPU; fails without one
-	@$(BIN)/python -m fedward_node.trainer gpu
-	@$(BIN)/pytest -q tests/gpu
-	@$(BIN)/python -m bench steps
+gpu: setup      ## train and predict on this machine's GPU, and write a report; fails without one
+	@$(BIN)/python -m hack.gpu_report
 kube: setup     ## install Kubernetes for the cluster tests, into a cache outside the checkout; takes Go and micromamba
 	@$(BIN)/python -m hack.kube.build
 

@@ -14,6 +14,7 @@ from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import brats
 
+from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_cli.results import read_result
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
@@ -21,19 +22,11 @@ pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
-@pytest.fixture(autouse=True)
-def cuda():
-    import torch
-
-    if not torch.cuda.is_available():
-        pytest.skip("needs a GPU: run `make gpu` on a machine with one")
-    torch.cuda.reset_peak_memory_stats()
-    return torch.cuda
-
-
 def python(*arguments, **variables):
     done = subprocess.run([sys.executable, *arguments], env=os.environ | variables, capture_output=True, text=True)
-    assert done.returncode == 0, done.stdout + done.stderr
+    output = (done.stdout + done.stderr).strip()
+    last_line = output.rpartition("\n")[2]  # the report shows only the first line of a failure
+    assert done.returncode == 0, f"{last_line}\n{output}"
     return done.stdout
 
 
@@ -43,13 +36,38 @@ def test_the_check_names_card_and_precision(cuda):
     assert first["precision"] == ("bfloat16" if cuda.get_device_capability(0) >= (8, 0) else "float16")
 
 
+def test_a_full_gpu_is_recognised(cuda):
+    import torch
+
+    with pytest.raises(RuntimeError) as raised:
+        torch.empty(2**44, dtype=torch.uint8, device="cuda")
+    assert is_gpu_out_of_memory(raised.value), str(raised.value)
+
+
+def test_batches_that_are_copied_ahead_arrive_whole_while_the_device_is_busy(device):
+    import torch
+
+    from fedward_imaging.training.transfer import copy_ahead
+
+    side = 4096 if device.type == "cuda" else 64
+    load = torch.ones(side, side, device=device)
+    batches = ((number, [torch.full((side, side), number)]) for number in range(20))
+    errors = []
+    for number, (batch,) in copy_ahead(batches, device, 2):
+        errors.append((batch != number).any())  # too early, if the copy is not waited for
+        torch.mm(load, load)
+        errors.append((batch != number).any())  # too late, if its memory is reused
+    assert len(errors) == 40
+    assert not torch.stack(errors).any()
+
+
 @pytest.mark.parametrize(("activation", "amp"), [("softmax", True), ("sigmoid", True), ("softmax", False)])
-def test_a_model_learns_and_predicts_as_on_a_cpu(activation, amp, cuda, tmp_path):
+def test_a_model_learns_and_predicts_as_on_a_cpu(activation, amp, has_computed, tmp_path):
     data = models.organ_dataset(tmp_path / "data")
     training = {"localSteps": 200, "optimizer": {"lr": 0.02}, "spacing": [1.8, 1.3, 1.6], "mirror": []}
     plan = models.organ_plan(values=models.VALUES, activation=activation, amp=amp, **training)
     *_, evaluated = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path / "s", [{}, {"trains": False}])
-    assert cuda.max_memory_allocated() > cuda.memory_allocated()
+    assert has_computed()
     assert evaluated["metrics"]["dice"][0] > 0.7
 
     arguments = (models.deliver(tmp_path / "run", plan, tmp_path / "s/1.safetensors"), data / "imagesTr", "--out")
@@ -67,13 +85,14 @@ def test_dp_sgd_gives_finite_weights(tmp_path):
 
 
 @pytest.mark.parametrize("source", ["bundle", "segmentation_3d/train.py"])
-def test_a_federation_trains_after_the_check(source, tmp_path):
+def test_a_federation_trains_after_the_check(source, device, tmp_path):
     if source == "bundle":
         for site in ("north", "south"):
             brats(tmp_path / site)
     else:
         python(EXAMPLES / "made_up_data.py", "volumes", tmp_path)
     options = [f"--site=north={tmp_path}/north", f"--site=south={tmp_path}/south", f"--out={tmp_path}/out"]
-    python("-m", "fedward_cli.main", "run", EXAMPLES / source, "--rounds=1", *options, FEDWARD_GPUS="1")
+    gpus = int(device.type == "cuda")
+    python("-m", "fedward_cli.main", "run", EXAMPLES / source, "--rounds=1", *options, FEDWARD_GPUS=str(gpus))
     assert read_result(tmp_path / "out").state == "Completed"
-    assert any("the GPUs work" in log.read_text() for log in (tmp_path / "out/logs").iterdir())
+    assert any("the GPUs work" in log.read_text() for log in (tmp_path / "out/logs").iterdir()) == bool(gpus)

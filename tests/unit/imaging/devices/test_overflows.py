@@ -61,14 +61,15 @@ def classification(_):
 class Site:
     """Trains with overflows: of an activation in some steps, and of the gradient where `is_too_large` says so."""
 
-    def __init__(self, task, folder):
+    def __init__(self, task, folder, device="cpu"):
         import torch
 
         from fedward_imaging.training.stepping import Precision
 
         torch.manual_seed(0)
         self.network, first, last, self._take_round = task(folder)
-        self.precision = Precision(torch.device("cpu"), torch.float16)
+        self.network.to(device)
+        self.precision = Precision(torch.device(device), torch.float16)
         self.steps = []
         self.passes = 0
         self.overflows = ()

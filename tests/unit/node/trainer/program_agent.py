@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import importlib
 import json
 import socket
-import sys
 import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -63,15 +63,12 @@ def run(
 
 
 def _main(patch: pytest.MonkeyPatch, job: Job, folder: Path) -> None:
-    from fedward_node.trainer.programs import segmentation
-
-    training = sys.modules[segmentation.train.__module__]
-
+    program = importlib.import_module(Plan.model_validate(job.plan).model.program_module)
     job.write(folder / "job.json")
     patch.setenv(VARIABLE, str(folder / "job.json"))
-    patch.setattr(training, "SAVE_EVERY_S", 0.0)
+    patch.setattr("fedward_imaging.segmentation.training.SAVE_EVERY_S", 0.0)
     fedward.job.cache_clear()
-    segmentation.main()
+    program.main()
 
 
 def _serve(connections, plan, model, state, tasks, react, found):  # type: ignore[no-untyped-def]
