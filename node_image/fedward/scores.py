@@ -20,10 +20,11 @@ from fedward_protocol.scores.estimates.roc import pooled_auc
 
 @dataclass(frozen=True)
 class CaseScores:
-    """One evaluation. Each list but `classes` has an entry for each case; all after `values` are a classifier's.
+    """One evaluation. Each list but `classes` has an entry for each case; the five after `values` are a classifier's.
 
-    The trainer agent sets the last two for the built-in task, by class: whether it is predicted for each case, and from
-    which probability, or None if it must be the most probable.
+    The trainer agent sets `decisions` and `thresholds` for the built-in task, by class: whether it is predicted for
+    each case, and from which probability, or None if it must be the most probable. In a built-in task's test,
+    `subgroups` has each case's value in the columns of `evaluation.subgroups`.
     """
 
     cases: list[str]
@@ -34,6 +35,7 @@ class CaseScores:
     classes: list[str] | None = None
     decisions: dict[str, list[bool]] | None = None
     thresholds: dict[str, float | None] | None = None
+    subgroups: dict[str, list[str | None]] | None = None
 
     def to_json(self) -> str:
         """Serialise the scores."""

@@ -20,6 +20,7 @@ from pydantic import (
 )
 
 from fedward_protocol.plan import Filter, Frozen, JobIdentity, Name
+from fedward_protocol.plan.evaluation import TableText
 from fedward_protocol.reasons import Reason, RefusedError
 
 METADATA_KEY = "fedward-job-token-bin"
@@ -74,6 +75,13 @@ class EvaluationLimits(Frozen):
         gt=0,
         exclude_if=lambda value: value is None,
         description="Scores leave only with noise: admit only jobs whose evaluation.noise has at most this ε",
+    )
+    subgroups: tuple[TableText, ...] | None = Field(
+        None,
+        max_length=16,
+        exclude_if=lambda value: value is None,
+        description="Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups may divide "
+        "the test scores; none if left out",
     )
 
 

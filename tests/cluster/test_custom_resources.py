@@ -152,6 +152,15 @@ def test_a_job_can_be_corrected_until_its_plan_is_made_and_only_suspended_afterw
     assert apply(changed(JOB, {"spec.seed": 2, **allowed})).returncode == 0
 
 
+def test_subgroups_are_stored_and_fixed_with_the_plan(apply, kubectl, namespace):
+    subgroups = {"age band": ["under 60", "60 or older"]}
+    assert apply(changed(JOB, {"spec.evaluation.subgroups": subgroups})).returncode == 0
+    stored = json.loads(kubectl("get", "fjob", "brain-tumour", "-n", namespace, "-o", "json").stdout)
+    assert stored["spec"]["evaluation"]["subgroups"] == subgroups
+    set_status(kubectl, "fjob", "brain-tumour", namespace, planDigest="a" * 64)
+    assert "spec is immutable" in apply(changed(JOB, {"spec.evaluation.subgroups": {"sex": ["male"]}})).stderr
+
+
 def set_status(kubectl, kind, name, namespace, **status):
     where = ("-n", namespace, "--subresource=status", "--type=merge")
     done = kubectl("patch", kind, name, *where, "-p", json.dumps({"status": status}))

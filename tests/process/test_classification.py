@@ -39,8 +39,9 @@ def write_job(folder):
     documents = list(site_documents({name: folder / name for name in names}, "lesions"))
     for policy in documents[1::2]:
         policy["spec"]["keepModels"] = 1
+        policy["spec"]["privacy"] = {"evaluation": {"subgroups": ["shape"]}}
     spec = {"model": {"auto": {}}, "data": {"dataset": "lesions"}, "sites": {"names": names}}
-    spec["evaluation"] = {"externalSites": ["west"]}
+    spec["evaluation"] = {"externalSites": ["west"], "subgroups": {"shape": ["flat", "round"]}}
     job = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": {"name": "classification"}}
     (folder / "job.yaml").write_text(dump_all([job | {"spec": spec}, *documents]))
     return folder / "job.yaml"
@@ -94,6 +95,21 @@ def test_the_reported_scores_are_those_of_the_predictions(study):
     assert [float(evaluated[name]["probability_diagnosis.malignant"]) for name in study.rows] == pytest.approx(
         scores, abs=1e-4
     )
+
+
+def test_the_scores_of_a_subgroup_are_those_of_its_rows_in_the_table_of_cases(study):
+    cases = rows_of(study.out / "run/trainers/west/cases.csv")
+    for shape in ("flat", "round"):
+        rows = [row for name, row in cases.items() if study.truth[name][1] == shape]
+        labels = [int(row["label_diagnosis.malignant"]) for row in rows]
+        probabilities = [float(row["probability_diagnosis.malignant"]) for row in rows]
+        (auc,) = (
+            each
+            for each in study.result.subgroups
+            if (each.split, each.subgroup, each.metric, each.label) == ("external", shape, "auc", "diagnosis.malignant")
+        )
+        assert {row["subgroup_shape"] for row in rows} == {shape}
+        assert (auc.value, auc.cases) == (pytest.approx(roc_auc_score(labels, probabilities)), len(rows))
 
 
 def test_report_and_card_say_which_class_is_positive_and_compare_with_training_alone(study):

@@ -240,7 +240,8 @@ def load_job(
     if folders:
         private = job.spec.training.differential_privacy
         shares_noise = private is not None and private.shared_noise is not None
-        added = list(site_documents(folders, job.spec.data.dataset, shares_noise=shares_noise))
+        subgroups = tuple(job.spec.evaluation.subgroups or ())
+        added = list(site_documents(folders, job.spec.data.dataset, shares_noise=shares_noise, subgroups=subgroups))
         documents, found = documents + added, found + _validate(path, added)
     sites, policies = _by_name(path, FederatedSite, found), _by_name(path, SitePolicy, found)
     policies = {name: _for_dataset(policy, job) for name, policy in policies.items()}

@@ -91,10 +91,13 @@ def new_job(
 
 
 def site_documents(
-    folders: Mapping[str, Path], dataset: str, *, shares_noise: bool = False
+    folders: Mapping[str, Path], dataset: str, *, shares_noise: bool = False, subgroups: Sequence[str] = ()
 ) -> Iterator[dict[str, Any]]:
-    """Return a FederatedSite and a SitePolicy for each folder; with `shares_noise`, one that allows shared noise."""
-    privacy: dict[str, Any] = {"privacy": {"sharedNoise": {}}} if shares_noise else {}
+    """Return a FederatedSite and a SitePolicy for each folder. It allows the job's shared noise and subgroups."""
+    allowed: dict[str, Any] = {"sharedNoise": {}} if shares_noise else {}
+    if subgroups:
+        allowed["evaluation"] = {"subgroups": list(subgroups)}
+    privacy = {"privacy": allowed} if allowed else {}
     for name, folder in folders.items():
         common = {"apiVersion": API_VERSION, "metadata": {"name": name}}
         datasets = [{"name": dataset, "volume": {"hostPath": {"path": str(folder)}}}]

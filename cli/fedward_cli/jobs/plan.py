@@ -18,6 +18,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import VISIBLE_GPUS
 from fedward_cli.jobs.portability import file_notes
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
+from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
@@ -88,6 +89,7 @@ def caveats(job: JobFile) -> Iterator[str]:
         yield from (f"warning: {each}" for each in _filter_warnings(job, job.plan()))
     if not job.needs_hub:
         yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
+        yield from (f"warning: {each}" for each in subgroup_warnings(job, job.plan()))
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"

@@ -24,6 +24,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_warning
 from fedward_cli.jobs.plan import learning_warnings
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
+from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
 from fedward_cli.local.continuation import consequences, continue_run
@@ -137,6 +138,8 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     for finding in findings:
         say(f"warning: {finding}")
     for warning in (*learning_warnings(job, plan, found), *privacy_warnings(job, plan, found)):
+        say(f"warning: {warning}")
+    for warning in subgroup_warnings(job, plan):
         say(f"warning: {warning}")
     write_record(folder.out / WARNINGS, Warnings(warnings=tuple(each.warning for each in findings)))
     largest_first = sorted(found.statistics, key=lambda site: -found.statistics[site].cases)

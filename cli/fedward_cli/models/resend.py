@@ -52,7 +52,7 @@ def delivery_job(job: Object, plan: Plan, site: str) -> Object:
     model["initial"] = {"job": name}
     if plan.model.network is not None:
         model["network"] = _fields(plan.model.network)
-    evaluation = plan.evaluation.model_copy(update={"external_sites": None, "train_alone": None})
+    evaluation = plan.evaluation.model_copy(update={"external_sites": None, "train_alone": None, "subgroups": None})
     if evaluation.noise:  # the job only delivers, so its scores should cost next to nothing
         evaluation = evaluation.model_copy(update={"noise": ScoreNoise(epsilon=SCORE_EPSILONS[0], delta=1e-9)})
     training = _fields(plan.training)

@@ -47,6 +47,10 @@ class Account:
         return allowance.has_scores and bool(allowance.noise or allowance.most_metrics or allowance.most_classes)
 
     @property
+    def sends_subgroups(self) -> bool:
+        return self.sends_scores and bool(self.allowance.subgroups)
+
+    @property
     def sends_training_error(self) -> bool:
         """Whether the mean loss leaves, which the built-in tasks leave out of a private job."""
         return self.sends_updates and (self.is_foreign or self.training is None)

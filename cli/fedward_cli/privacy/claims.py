@@ -76,6 +76,8 @@ def privacy_loss(account: Account) -> list[str]:
         parts.append(f"for each validation or test patient {_rated(loss, change_of(loss))}{_if_foreign(account)}")
     elif account.sends_scores:
         parts.append("not bounded for validation and test patients, whose scores no budget counts")
+    if account.training or (account.held_out and account.sends_scores):
+        parts.append("a patient's ε takes the split into training and held-out patients as known")
     return parts or ["neither updates nor scores leave"]
 
 
@@ -112,9 +114,11 @@ def risks(account: Account) -> Iterator[str]:
         )
     if account.sends_scores and account.held_out is None:
         remedy = "" if account.is_foreign else ", only evaluation.noise (in a policy: privacy.evaluation.maxEpsilon)"
+        facts = "diagnosis and subgroups" if account.sends_subgroups else "diagnosis"
+        change = "one opt-out, or in their subgroups" if account.sends_subgroups else "one opt-out"
         yield (
-            "A chosen model can single out a held-out patient and show their diagnosis, because scores leave without "
-            f"noise. So can two jobs that differ by one opt-out. Neither minCases nor a budget prevents this{remedy}."
+            f"A chosen model can single out a held-out patient and show their {facts}, because scores leave without "
+            f"noise. So can two jobs that differ by {change}. Neither minCases nor a budget prevents this{remedy}."
         )
     yield from _flaws(account)
     if account.sends_updates and not (account.protects_training or account.protects_site):

@@ -12,6 +12,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits
+from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
@@ -60,6 +61,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         "model-card.md.jinja",
         result=result,
         board=board,
+        subgroups=list(subgroup_sections(result)),
         sites=Table(["site", "role", "training cases", "validation cases"], sites),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
         notes=list(_method_notes(out)),

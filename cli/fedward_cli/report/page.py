@@ -15,6 +15,7 @@ from fedward_cli.report.own_models import own_models
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import cautions, limits, scoreboard
 from fedward_cli.report.spreadsheets import write_tables
+from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.results import (
     REPORT,
@@ -63,6 +64,7 @@ def write_report(out: Path) -> Path:
         cautions=list(cautions(board)),
         limits=list(limits(board, result)),
         charts=charts,
+        subgroups=list(subgroup_sections(result)),
         plots=_plots(metric, result, records) if result.rounds_planned else [],
         baselines=baselines,
         arms=data.compare(result, baselines, metric),

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
+from fedward_cli.results.scores import SubgroupScore
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
 
@@ -18,6 +19,7 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     fields = [name for name in SiteResult.model_fields if name != "metrics"]
     write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
     write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value"), _rounds(records))
+    _write_subgroups(folder / "subgroups.csv", result)
     if result.roc:
         points = ((curve.split, curve.label, *point) for curve in result.roc for point in curve.points)
         write_csv(folder / "roc.csv", ("split", "label", "threshold", "sensitivity", "specificity"), points)
@@ -35,6 +37,16 @@ def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]
     content = csv_text([header, *rows])
     # Excel reads UTF-8 only after a byte order mark.
     write_file(path, content.encode("utf-8" if content.isascii() else "utf-8-sig"))
+
+
+def _write_subgroups(path: Path, result: Result) -> None:
+    fields = list(dict.fromkeys(["column", "subgroup", *SubgroupScore.model_fields]))
+    fields.remove("site")
+    rows = [each.model_dump() | {"sites": " ".join(each.sites)} for each in result.subgroups]
+    if rows:
+        write_csv(path, fields, ([row[name] for name in fields] for row in rows))
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _site(site: SiteResult, fields: Sequence[str]) -> list[object]:

@@ -21,7 +21,7 @@ from fedward_cli.results.records import (
     Value,
     parse,
 )
-from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score
+from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score, SubgroupScore
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
@@ -171,6 +171,7 @@ class Result(Record):
     """The scores of the delivered model, once the run has ended; see `scores_of`."""
     roc: tuple[RocCurve, ...] = ()
     calibration: tuple[CalibrationCurve, ...] = ()
+    subgroups: tuple[SubgroupScore, ...] = ()
     score: Value | None = None
     """The overall score of the delivered model in `metric`: the mean over the validation cases, or the pooled AUC."""
 

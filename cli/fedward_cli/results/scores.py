@@ -10,7 +10,7 @@ Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")
 """The splits in the order in which they are shown."""
 
-Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain"]
+Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain", "within sites"]
 
 
 class Score(Record):
@@ -33,6 +33,14 @@ class Score(Record):
     """How far a pooled AUC may be from that of the exact scores."""
     has_noise: bool = False
     """The sites added noise, also to `patients`. The interval includes it."""
+
+
+class SubgroupScore(Score):
+    """A score of the test patients who have one value in a column, at all sites that have released it."""
+
+    column: str
+    subgroup: str
+    sites: tuple[str, ...]
 
 
 class RocCurve(Record):

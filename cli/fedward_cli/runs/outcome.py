@@ -26,6 +26,7 @@ from fedward_cli.results import (
 from fedward_cli.results.metrics import overall_metrics, overall_score
 from fedward_cli.results.pooling import Pool
 from fedward_cli.results.rounds import pooled_aucs
+from fedward_cli.results.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.runs import losses, unchanged
 from fedward_cli.runs.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.runs.evaluations import evaluations_of, gaps
@@ -77,6 +78,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         Pool(split, {name: each.at(task.thresholds) for name, each in by_name.items()}, regions)
         for split, by_name in evaluations.items()
     ]
+    subgroups = tuple(subgroup_scores(plan, evaluations, task.thresholds))
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
         for number, closed in sorted(history.closed.items())
@@ -89,6 +91,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         unmeasured.append(Problem(reason=Reason.BAD_METRICS, detail=detail))
     if ending.state == "Completed" and evaluations:
         unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in gaps(plan, evaluations, regions)]
+        unmeasured += [Problem(reason=NOT_EVALUATED, detail=detail) for detail in missing_subgroups(plan, subgroups)]
     return Result(
         state=ending.state,
         name=plan.job.name,
@@ -130,6 +133,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         scores=tuple(score for pool in pools for score in pool.scores()),
         roc=tuple(curve for pool in pools for curve in pool.curves()),
         calibration=tuple(curve for pool in pools for curve in pool.calibration()),
+        subgroups=subgroups,
         sites=sites,
         nbytes_up=sum(site.nbytes_up for site in sites),
         nbytes_down=sum(site.nbytes_down for site in sites),

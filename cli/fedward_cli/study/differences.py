@@ -65,6 +65,7 @@ _SAFER_IF_UNSET = (
     "*.sharedNoise",
     "data.testFraction",
     "evaluation.maxMetrics",
+    "evaluation.subgroups*",
     "evaluation.trainAlone",
     "image",
     "model.bundle",

@@ -51,6 +51,8 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
+    if account.sends_subgroups:
+        yield _subgroups(account, groups)
     if account.share in _SHARED:
         protection = _groups(allowance.min_cases, "patients")
         yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
@@ -110,6 +112,18 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, tuple(parts), 1)
         if allowance.has_gains and allowance.has_updates:
             yield Leaving("How much better the model is than one trained here alone", "once", groups, ("gains",), 1)
+
+
+def _subgroups(account: Account, groups: str) -> Leaving:
+    allowance = account.allowance
+    columns = ", ".join(f'"{column}" ({len(values)} groups)' for column, values in allowance.subgroups.items())
+    if allowance.noise:
+        protection = "the same noise and ε cover them"
+    elif allowance.min_cases > 1:
+        protection = f"{groups}, also by difference within this job, but not between jobs"
+    else:
+        protection = groups
+    return Leaving(f"Test scores and counts by {columns}", "once", protection, ("subgroups",), 1)
 
 
 def _protection_of_updates(account: Account) -> str:

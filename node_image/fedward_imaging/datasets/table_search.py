@@ -49,11 +49,9 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
     names = [*targets, *description.columns.values()]
     if chosen := _declared(files, description) or _named(root, files, description):
         return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True)
-    paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
-    paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
     tables = []
     faults = []
-    for path in sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]:
+    for path in readable_tables(root, files):
         try:
             tables.append(read_label_table(path, names))
         except TableError as error:
@@ -64,6 +62,13 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
         except RefusedError:
             continue  # nothing shows that it has labels
     return Candidates(tuple(tables), are_chosen=False, faults=tuple(faults))
+
+
+def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the topmost tables of a data set, without its lists of opt-outs."""
+    paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
+    paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
+    return sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]
 
 
 def table_side(root: Path, path: Path) -> str | None:

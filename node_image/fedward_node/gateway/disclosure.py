@@ -6,9 +6,10 @@ The gateway enforces an `Allowance`, and `fedward review` describes the same one
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 
+from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.plan import Filter, Plan
 from fedward_protocol.privacy import score_noise
@@ -67,7 +68,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Evaluation.model_digest": _audited("evaluation", "model"),
     "Evaluation.metrics": _audited("evaluation", "metrics"),
     "Evaluation.evaluate_seconds": _audited("evaluation", "seconds"),
-    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES),
+    "Evaluation.summaries": _audited("evaluation", *_SUMMARIES, "subgroups"),
     "Evaluation.test": _audited("evaluation", "split"),
     "Refusal.reason": _audited("failure", "reason"),
     "Refusal.message": Rule.CHOSEN,
@@ -126,6 +127,7 @@ class Allowance:
         exports: of the trainer's throughput.
         noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
+        subgroups: the columns of the job that the policy lists, with the job's values.
     """
 
     min_cases: int
@@ -140,6 +142,7 @@ class Allowance:
     exports: frozenset[Export]
     noise: NoisyScores | None = None
     has_scores: bool = True
+    subgroups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
     @classmethod
     def of(
@@ -174,6 +177,7 @@ class Allowance:
             exports=frozenset(each for each in exports if each not in secret),
             noise=noise,
             has_scores=has_valid_noise and score_noise.meets_limit(plan, limits.max_epsilon),
+            subgroups=_listed_subgroups(plan, limits) if site in plan.test_sites else {},
         )
 
     @classmethod
@@ -187,3 +191,9 @@ class Allowance:
             limits=token.evaluation,
             exports=token.exports,
         )
+
+
+def _listed_subgroups(plan: Plan, limits: EvaluationLimits) -> dict[str, tuple[str, ...]]:
+    listed = set(map(class_name, limits.subgroups or ()))
+    wanted = plan.evaluation.subgroups if plan.model.is_built_in else None
+    return {column: values for column, values in sorted((wanted or {}).items()) if class_name(column) in listed}

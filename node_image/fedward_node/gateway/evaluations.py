@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import astuple
+from dataclasses import asdict, astuple
 from pathlib import Path
 
 from pydantic import JsonValue
@@ -168,6 +168,9 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
     }
     if found.noisy:
         facts["noisy"] = {"means": _noisy_facts(found.noisy.means), "classes": _noisy_facts(found.noisy.classes)}
+    facts["subgroups"] = [
+        {name: value for name, value in asdict(each).items() if value is not None} for each in found.subgroups
+    ]
     if found.noisy and plan and plan.evaluation.noise:
         facts |= {"scores_epsilon": plan.evaluation.noise.epsilon, "scores_delta": plan.evaluation.noise.delta}
     return {name: value for name, value in facts.items() if value}

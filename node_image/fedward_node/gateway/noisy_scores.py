@@ -9,7 +9,8 @@ import asyncio
 import logging
 import math
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -18,13 +19,14 @@ from fedward_node.gateway.disclosure import Allowance
 from fedward_node.gateway.evaluations import Report
 from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.metrics import Metrics
+from fedward_node.gateway.single_cases import Cases, Mask
 from fedward_node.noise import Random
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.privacy.score_noise import noisy_metrics
+from fedward_protocol.privacy.score_noise import SHARE_OF_SUBGROUPS, noisy_metrics
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import (
@@ -34,6 +36,7 @@ from fedward_protocol.scores.estimates.noisy_sums import (
     mean_contributions,
 )
 from fedward_protocol.scores.estimates.predictions import Floats
+from fedward_protocol.scores.estimates.subgroups import SubgroupSums
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -78,36 +81,66 @@ def noisy_summary(
     Raises:
         RefusedError: BAD_METRICS; a column has not one value for each case.
     """
-    patients = np.array(cases.patients, np.intp)
+    single = Cases(cases)
+    everyone = np.ones(len(single.patients), bool)
 
-    def column(columns: Mapping[str, pb.SingleCases.Column], name: str) -> Floats:
-        values = np.array(columns[name].values) if name in columns else np.full(len(patients), np.nan)
-        if len(values) != len(patients):
-            raise RefusedError(Reason.BAD_METRICS, "the scores of single cases have different lengths")
-        return values
-
-    def noisy(contributions: Floats, share: float) -> NoisySums:
-        # The guarantee rests on this bound alone, not on how the contributions were computed.
-        lengths = np.linalg.norm(contributions, axis=1, keepdims=True)
-        total = np.sum(contributions / np.maximum(lengths, 1), axis=0)
-        own_deviation = deviation / math.sqrt(share)
-        values = np.round(total + own_deviation * random.normal(len(total)), _DIGITS)
-        return NoisySums(tuple(values.tolist()), own_deviation)
+    def noisy(name: str, share: float) -> NoisySums:
+        return _with_noise(_contributions(single, name, everyone, plan), deviation / math.sqrt(share), random)
 
     first, *others = noisy_metrics(plan, is_test=is_test)
     if first == AUC:
-        names = [each.key for each in scored_classes(plan.data.targets or ())]
-        classes = {}
-        for name in names:
-            contributions = class_contributions(column(cases.probabilities, name), column(cases.labels, name), patients)
-            classes[name] = noisy(contributions, 1 / len(names))
-        return NoisySummary(classes=classes)
+        names = _classes(plan)
+        return NoisySummary(classes={name: noisy(name, 1 / len(names)) for name in names})
     # The metric that selects the model gets half of the budget, or all of it.
     shares = {first: 1 / 2 if others else 1.0} | {name: 1 / 2 / len(others) for name in others}
-    means = {
-        name: noisy(mean_contributions(column(cases.metrics, name), patients), share) for name, share in shares.items()
-    }
-    return NoisySummary(means=means)
+    return NoisySummary(means={name: noisy(name, share) for name, share in shares.items()})
+
+
+def _noisy_test(cases: pb.SingleCases, plan: Plan, allowance: Allowance, deviation: float, random: Random) -> Summaries:
+    """Divide the budget of a test between all patients and the subgroups that may leave."""
+    if not allowance.subgroups:
+        return Summaries(noisy=noisy_summary(cases, plan, deviation, random, is_test=True))
+    of_everyone = noisy_summary(cases, plan, deviation / math.sqrt(1 - SHARE_OF_SUBGROUPS), random, is_test=True)
+    subgroups = _noisy_subgroups(Cases(cases), plan, allowance, deviation / math.sqrt(SHARE_OF_SUBGROUPS), random)
+    return Summaries(noisy=of_everyone, subgroups=tuple(subgroups))
+
+
+def _noisy_subgroups(
+    cases: Cases, plan: Plan, allowance: Allowance, deviation: float, random: Random
+) -> Iterator[SubgroupSums]:
+    """Yield every group, also an empty one: withholding a small group would reveal that it is small.
+
+    A patient is in one group of a column at most, so only the columns and the classes share the budget.
+    """
+    task = plan.model.built_in_task
+    assert task is not None
+    names = _classes(plan) or [task.default_metric]
+    own_deviation = deviation * math.sqrt(len(allowance.subgroups) * len(names))
+    for group in cases.subgroups(allowance.subgroups):
+        for name in names:
+            sums = _with_noise(_contributions(cases, name, group.members, plan), own_deviation, random)
+            yield SubgroupSums(group.column, group.value, name, noisy=sums)
+
+
+def _classes(plan: Plan) -> list[str]:
+    return [each.key for each in scored_classes(plan.data.targets or ())]
+
+
+def _contributions(cases: Cases, name: str, members: Mask, plan: Plan) -> Floats:
+    """Return a row for each patient among some cases; `name` is a classifier's class, or else a metric."""
+    patients = cases.patients[members]
+    if not plan.data.targets:
+        return mean_contributions(cases.column(cases.message.metrics, name)[members], patients)
+    probabilities = cases.column(cases.message.probabilities, name)[members]
+    return class_contributions(probabilities, cases.column(cases.message.labels, name)[members], patients)
+
+
+def _with_noise(contributions: Floats, deviation: float, random: Random) -> NoisySums:
+    # The guarantee rests on this bound alone, not on how the contributions were computed.
+    lengths = np.linalg.norm(contributions, axis=1, keepdims=True)
+    total = np.sum(contributions / np.maximum(lengths, 1), axis=0)
+    values = np.round(total + deviation * random.normal(len(total)), _DIGITS)
+    return NoisySums(tuple(values.tolist()), deviation)
 
 
 class NoisyReleases:
@@ -143,8 +176,12 @@ class NoisyReleases:
 
         def charge() -> bytes | None:
             random = Random(secrets.token_bytes(32))
-            summary = noisy_summary(cases, plan, noise.deviation(is_test=is_test), random, is_test=is_test)
-            drawn = Summaries(noisy=summary).message().SerializeToString()
+            deviation = noise.deviation(is_test=is_test)
+            if is_test:
+                summaries = _noisy_test(cases, plan, allowance, deviation, random)
+            else:
+                summaries = Summaries(noisy=noisy_summary(cases, plan, deviation, random, is_test=False))
+            drawn = summaries.message().SerializeToString()
             stored = self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
             self._metrics.show_spent(token.dataset, *self._ledger.totals(token))
             return stored
@@ -161,9 +198,11 @@ class NoisyReleases:
         if stored is None:
             _log.warning("dropped the scores of an evaluation that the plan's ε does not include")
             return
-        summary = _within(Summaries.read(pb.Summaries.FromString(stored)).noisy, allowance, plan, is_test=is_test)
+        recorded = Summaries.read(pb.Summaries.FromString(stored))
+        summary = _within(recorded.noisy, allowance, plan, is_test=is_test)
         if summary:
-            leaving.summaries.CopyFrom(Summaries(noisy=summary).message())
+            subgroups = tuple(_subgroups_within(recorded, summary, allowance))
+            leaving.summaries.CopyFrom(Summaries(noisy=summary, subgroups=subgroups).message())
         for name, (value, count) in summary.scores().items():
             leaving.metrics[name].CopyFrom(pb.MeanMetric(sum=value * count, count=count))
 
@@ -181,3 +220,12 @@ def _within(summary: NoisySummary, allowance: Allowance, plan: Plan, *, is_test:
     }
     has_classes = AUC in names and len(summary.classes) <= allowance.most_classes
     return NoisySummary(means, summary.classes if has_classes else {})
+
+
+def _subgroups_within(recorded: Summaries, leaving: NoisySummary, allowance: Allowance) -> Iterator[SubgroupSums]:
+    """Yield the subgroups that the policy still lists, with no more entries than leave of all patients."""
+    totals = {**leaving.means, **leaving.classes}
+    for each in recorded.subgroups:
+        if each.noisy and each.column in allowance.subgroups and each.name in totals:
+            values = each.noisy.values[: len(totals[each.name].values)]
+            yield replace(each, noisy=NoisySums(values, each.noisy.deviation))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.disclosure import PROGRESS_BURST, PROGRESS_PER_SECOND, Allowance
 from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.noisy_scores import NoisyReleases, take_cases
+from fedward_node.gateway.subgroups import ExactSubgroups
 from fedward_node.gateway.terms import terms_of
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -59,7 +61,9 @@ class Outgoing:
         metrics: JobMetrics,
         cohorts: Cohorts | None,
         noisy: NoisyReleases | None = None,
+        subgroups: ExactSubgroups | None = None,
     ) -> None:
+        self._subgroups = subgroups
         self._noisy = noisy
         self._cohorts = cohorts
         self._token = token
@@ -147,6 +151,9 @@ class Outgoing:
             model = pb.ModelRef(round=evaluation.round, digest=evaluation.model_digest)
             await self._noisy.add(evaluation, cases, self._token, self._plan, model, patients)
             spent["reported_spent_epsilon"] = await self._noisy.spent_by_patients(self._token)
+        elif evaluation.test and self._allowance.subgroups and self._subgroups is not None:
+            single = received.summaries.cases
+            await asyncio.to_thread(self._subgroups.add, evaluation, single, self._allowance, self._plan)
         await self._audit.write(
             "evaluation",
             self._token,

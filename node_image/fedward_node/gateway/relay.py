@@ -28,6 +28,7 @@ from fedward_node.gateway.metrics import JobMetrics
 from fedward_node.gateway.migration import adopt_expiries
 from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.outgoing import Outgoing
+from fedward_node.gateway.subgroups import ExactSubgroups
 from fedward_protocol import job_token, rpc
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
@@ -110,6 +111,7 @@ class Plans:
     def __init__(self, state: Path) -> None:
         self._folder, self._digests = state / "plans", state / "plan-digests"
         self.splits = evaluations.Splits(state)
+        self.subgroups = ExactSubgroups(state)
         adopt_expiries(self._folder)
 
     def add(self, token: JobToken, text: bytes) -> Plan:
@@ -286,7 +288,14 @@ class Session:
             self._metrics.score = plan.evaluation.metric
             self._metrics.most_metrics = plan.evaluation.most_metrics
             outgoing = Outgoing(
-                self._token, plan, self._plans.splits, self._audit, self._metrics, self._cohorts, self._noisy
+                self._token,
+                plan,
+                self._plans.splits,
+                self._audit,
+                self._metrics,
+                self._cohorts,
+                self._noisy,
+                self._plans.subgroups,
             )
             hello = await outgoing.hello(received)
             stub: FederationAsyncStub = FederationStub(channel)

@@ -34,6 +34,9 @@ def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:
         {"case": case, "patient": patient, "split": split}
         for case, patient in zip(scores.cases, scores.patients, strict=True)
     ]
+    for column, groups in (scores.subgroups or {}).items():
+        for row, group in zip(rows, groups, strict=True):
+            row[f"subgroup_{column}"] = group
     for name, values in scores.values.items():
         for row, value in zip(rows, values, strict=True):
             if not math.isnan(value):

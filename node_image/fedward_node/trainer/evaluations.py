@@ -14,6 +14,7 @@ from fedward.scores import CaseScores
 from fedward_node.trainer.case_table import case_table
 from fedward_node.trainer.decisions import decided
 from fedward_node.trainer.program import Result
+from fedward_node.trainer.subgroups import add_subgroups
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
@@ -69,6 +70,8 @@ class Evaluations:
             else:
                 moments = _moments(scores.values, scores.patients, result.metrics)
                 evaluation.summaries.CopyFrom(Summaries(moments, scores.histograms()).message())
+            if is_test:
+                add_subgroups(evaluation, scores, self._plan)
         return evaluation
 
     def scores(self, model_digest: bytes, split: str) -> CaseScores | None:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from fedward_operator.api.job import FederatedJobSpec
+from fedward_protocol.datasets.classes import class_name
 
 _EXTERNAL = ("spec", "evaluation", "externalSites")
 _ALONE = ("spec", "evaluation", "trainAlone")
+_SUBGROUPS = ("spec", "evaluation", "subgroups")
 _TEST = ("spec", "data", "testFraction")
 
 Conflict = tuple[tuple[str, ...], str]
@@ -24,7 +26,7 @@ def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Con
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
-    """Check test split, external sites and training alone against the rest of the job."""
+    """Check test split, external sites, training alone and subgroups against the rest of the job."""
     fraction = spec.data.test_fraction
     if spec.evaluation.external_sites and spec.model.local:
         yield _EXTERNAL, "a site that does not train has no values for model.local; remove one of the two"
@@ -36,3 +38,17 @@ def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:
         yield _ALONE, "compares the models on test patients; set data.testFraction"
     if spec.evaluation.train_alone and spec.training.differential_privacy:
         yield _ALONE, "would release scores of a second model that the job's ε does not cover; leave it out"
+    yield from ((_SUBGROUPS, text) for text in _conflicts_of_subgroups(spec))
+
+
+def _conflicts_of_subgroups(spec: FederatedJobSpec) -> Iterator[str]:
+    subgroups = spec.evaluation.subgroups
+    if not subgroups:
+        return
+    if spec.built_in_task is None:
+        yield "applies to the built-in tasks only; remove it, or remove the bundle or script"
+    if not (spec.data.test_fraction or spec.evaluation.external_sites):
+        yield "divides the test patients; set data.testFraction or evaluation.externalSites"
+    for names in (tuple(subgroups), *subgroups.values()):
+        if len(set(map(class_name, names))) < len(names):
+            yield f"has one name twice among {', '.join(names)}; letter case and separators do not tell them apart"

@@ -10,6 +10,7 @@ from pydantic import (
     Field,
 )
 
+from fedward_protocol.datasets.classes import LONGEST_NAME
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Millimetres, Name, is_unset
 from fedward_protocol.scores.known_metrics import Direction
 
@@ -19,6 +20,12 @@ MOST_METRICS = 64
 SCORE_EPSILONS = (0.01, 100.0)
 """The least and the largest ε of noisy scores."""
 MOST_SCORE_DELTA = 1e-4
+
+MOST_SUBGROUP_COLUMNS = 4
+MOST_SUBGROUPS = 16
+"""Of one column."""
+TableText = Annotated[str, Field(min_length=1, max_length=LONGEST_NAME)]
+"""The name of a column in a site's table, or a value in it."""
 
 ACCURACY = "accuracy"
 AUC = "auc"
@@ -126,6 +133,19 @@ class Evaluation(Frozen):
         exclude_if=is_unset,
         description="Built-in tasks: each gateway releases only a few scores, with noise; if left out, they are exact",
     )
+    subgroups: (
+        Annotated[
+            dict[TableText, Annotated[tuple[TableText, ...], Field(min_length=1, max_length=MOST_SUBGROUPS)]],
+            Field(
+                min_length=1,
+                max_length=MOST_SUBGROUP_COLUMNS,
+                description="Built-in tasks: columns of the sites' tables, each with the values whose test patients "
+                "are also scored apart, such as {sex: [female, male]}. A site releases only the columns that its "
+                "policy lists",
+            ),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
 
     @property
     def most_metrics(self) -> int:

@@ -17,6 +17,9 @@ from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import split_name
 from fedward_protocol.tasks import BuiltInTask
 
+SHARE_OF_SUBGROUPS = 1 / 2
+"""Of a test's budget (its μ²), at a site that releases subgroups. The scores of all patients get the rest."""
+
 _MOST_REGIONS = 8
 """With more regions, the noise on each one's Dice would hide it."""
 

@@ -6,11 +6,13 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
+from fedward_protocol.plan.evaluation import MOST_SUBGROUP_COLUMNS, MOST_SUBGROUPS
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.histograms import MOST_CELLS, MOST_CLASSES, Cell, Group, Histogram
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.noisy import NoisySummary
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
+from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -23,12 +25,14 @@ class Summaries:
         histograms: the histogram of each class; an empty one was withheld.
         gains: each metric's sums for the delivered model minus the model that the site trained alone.
         noisy: replaces all of these in a job with `evaluation.noise`.
+        subgroups: of a test with `evaluation.subgroups`.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
     histograms: Mapping[str, Histogram] = field(default_factory=dict)
     gains: Mapping[str, Moments] = field(default_factory=dict)
     noisy: NoisySummary = field(default_factory=NoisySummary)
+    subgroups: tuple[SubgroupSums, ...] = ()
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -38,6 +42,7 @@ class Summaries:
             {name: _histogram(each) for name, each in sorted(message.histograms.items())},
             {name: _moments(each) for name, each in sorted(message.gains.items())},
             NoisySummary(_noisy(message.noisy_means), _noisy(message.noisy_classes)),
+            tuple(map(_subgroup, message.subgroups)),
         )
 
     def message(self) -> pb.Summaries:
@@ -48,6 +53,7 @@ class Summaries:
             gains={name: pb.Moments(**asdict(each)) for name, each in self.gains.items()},
             noisy_means={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.means.items()},
             noisy_classes={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.classes.items()},
+            subgroups=[pb.SubgroupSums(**asdict(each)) for each in self.subgroups],
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:
@@ -67,8 +73,12 @@ class Summaries:
             raise RefusedError(Reason.BAD_METRICS, "sums of a metric that is not reported")
         if len(self.noisy.means) > MOST_METRICS or not all(map(is_metric_name, self.noisy.means)):
             raise RefusedError(Reason.BAD_METRICS, "noisy sums of too many metrics, or of one with an invalid name")
+        if len(self.subgroups) > MOST_SUBGROUP_COLUMNS * MOST_SUBGROUPS * MOST_CLASSES:
+            raise RefusedError(Reason.BAD_METRICS, "more subgroups than a plan can have")
         try:
             self.noisy.check()
+            for subgroup in self.subgroups:
+                subgroup.check()
             for moments in (*self.moments.values(), *self.gains.values()):
                 moments.check()
             for histogram in self.histograms.values():
@@ -79,6 +89,22 @@ class Summaries:
 
 def _moments(message: pb.Moments) -> Moments:
     return Moments(message.patients, message.cases, message.sum, message.squares, message.cubes)
+
+
+def _subgroup(message: pb.SubgroupSums) -> SubgroupSums:
+    def decisions(counts: pb.SubgroupSums.Decisions) -> Decisions:
+        return Decisions(counts.patients, counts.cases, counts.correct)
+
+    return SubgroupSums(
+        message.column,
+        message.value,
+        message.name,
+        moments=_moments(message.moments) if message.HasField("moments") else None,
+        positive=decisions(message.positive) if message.HasField("positive") else None,
+        negative=decisions(message.negative) if message.HasField("negative") else None,
+        auc=message.auc if message.HasField("auc") else None,
+        noisy=NoisySums(tuple(message.noisy.values), message.noisy.deviation) if message.HasField("noisy") else None,
+    )
 
 
 def _noisy(messages: Mapping[str, pb.NoisySums]) -> dict[str, NoisySums]:

@@ -206,6 +206,7 @@ class Summaries(_message.Message):
     NOISY_MEANS_FIELD_NUMBER: _builtins.int
     NOISY_CLASSES_FIELD_NUMBER: _builtins.int
     CASES_FIELD_NUMBER: _builtins.int
+    SUBGROUPS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -220,7 +221,7 @@ class Summaries(_message.Message):
 
     @_builtins.property
     def noisy_means(self) -> _containers.MessageMap[_builtins.str, Global___NoisySums]:
-        """With evaluation.noise, the gateway sends only these two.
+        """With evaluation.noise, these two replace those above.
         by metric
         """
 
@@ -230,7 +231,11 @@ class Summaries(_message.Message):
 
     @_builtins.property
     def cases(self) -> Global___SingleCases:
-        """with evaluation.noise, from the trainer to its gateway, which does not pass it on"""
+        """With evaluation.noise or subgroups, from the trainer to its gateway, which does not pass it on."""
+
+    @_builtins.property
+    def subgroups(self) -> _containers.RepeatedCompositeFieldContainer[Global___SubgroupSums]:
+        """only in a test; the gateway computes them from `cases`"""
 
     def __init__(
         self,
@@ -241,14 +246,93 @@ class Summaries(_message.Message):
         noisy_means: _abc.Mapping[_builtins.str, Global___NoisySums] | None = ...,
         noisy_classes: _abc.Mapping[_builtins.str, Global___NoisySums] | None = ...,
         cases: Global___SingleCases | None = ...,
+        subgroups: _abc.Iterable[Global___SubgroupSums] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "histograms", b"histograms", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "histograms", b"histograms", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class SubgroupSums(_message.Message):
+    """One metric or class of the test patients who have one value in a column of evaluation.subgroups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Decisions(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        PATIENTS_FIELD_NUMBER: _builtins.int
+        CASES_FIELD_NUMBER: _builtins.int
+        CORRECT_FIELD_NUMBER: _builtins.int
+        patients: _builtins.int
+        cases: _builtins.int
+        correct: _builtins.int
+        def __init__(
+            self,
+            *,
+            patients: _builtins.int = ...,
+            cases: _builtins.int = ...,
+            correct: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "correct", b"correct", "patients", b"patients"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    COLUMN_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    MOMENTS_FIELD_NUMBER: _builtins.int
+    POSITIVE_FIELD_NUMBER: _builtins.int
+    NEGATIVE_FIELD_NUMBER: _builtins.int
+    AUC_FIELD_NUMBER: _builtins.int
+    NOISY_FIELD_NUMBER: _builtins.int
+    column: _builtins.str
+    value: _builtins.str
+    name: _builtins.str
+    """of the metric or the class"""
+    auc: _builtins.float
+    @_builtins.property
+    def moments(self) -> Global___Moments:
+        """of a metric"""
+
+    @_builtins.property
+    def positive(self) -> Global___SubgroupSums.Decisions:
+        """of a class"""
+
+    @_builtins.property
+    def negative(self) -> Global___SubgroupSums.Decisions: ...
+    @_builtins.property
+    def noisy(self) -> Global___NoisySums:
+        """with evaluation.noise, instead of the last four"""
+
+    def __init__(
+        self,
+        *,
+        column: _builtins.str = ...,
+        value: _builtins.str = ...,
+        name: _builtins.str = ...,
+        moments: Global___Moments | None = ...,
+        positive: Global___SubgroupSums.Decisions | None = ...,
+        negative: Global___SubgroupSums.Decisions | None = ...,
+        auc: _builtins.float | None = ...,
+        noisy: Global___NoisySums | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "moments", b"moments", "negative", b"negative", "noisy", b"noisy", "positive", b"positive"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_auc", b"_auc", "auc", b"auc", "column", b"column", "moments", b"moments", "name", b"name", "negative", b"negative", "noisy", b"noisy", "positive", b"positive", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__auc: _TypeAlias = _typing.Literal["auc"]  # noqa: Y015
+    _WhichOneofArgType__auc: _TypeAlias = _typing.Literal["_auc", b"_auc"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__auc) -> _WhichOneofReturnType__auc | None: ...
+
+Global___SubgroupSums: _TypeAlias = SubgroupSums  # noqa: Y015
 
 @_typing.final
 class NoisySums(_message.Message):
@@ -360,10 +444,76 @@ class SingleCases(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class SubgroupsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___SingleCases.Column: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___SingleCases.Column | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class RanksEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___SingleCases.Column: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___SingleCases.Column | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class DecisionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___SingleCases.Column: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___SingleCases.Column | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     PATIENTS_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
     PROBABILITIES_FIELD_NUMBER: _builtins.int
     LABELS_FIELD_NUMBER: _builtins.int
+    SUBGROUPS_FIELD_NUMBER: _builtins.int
+    RANKS_FIELD_NUMBER: _builtins.int
+    DECISIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def patients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """the same number for the cases of one patient"""
@@ -378,6 +528,18 @@ class SingleCases(_message.Message):
     def labels(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
         """by class: 1 or 0"""
 
+    @_builtins.property
+    def subgroups(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
+        """by column of evaluation.subgroups: the position of the case's value"""
+
+    @_builtins.property
+    def ranks(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
+        """For exact subgroups, by class. Ranks keep apart the probabilities that a float would round to 1."""
+
+    @_builtins.property
+    def decisions(self) -> _containers.MessageMap[_builtins.str, Global___SingleCases.Column]:
+        """1 if the class is predicted, else 0"""
+
     def __init__(
         self,
         *,
@@ -385,10 +547,13 @@ class SingleCases(_message.Message):
         metrics: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
         probabilities: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
         labels: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
+        subgroups: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
+        ranks: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
+        decisions: _abc.Mapping[_builtins.str, Global___SingleCases.Column] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["labels", b"labels", "metrics", b"metrics", "patients", b"patients", "probabilities", b"probabilities"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["decisions", b"decisions", "labels", b"labels", "metrics", b"metrics", "patients", b"patients", "probabilities", b"probabilities", "ranks", b"ranks", "subgroups", b"subgroups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -1,6 +1,7 @@
 """Have a gateway release the scores of held-out patients, as a trainer agent and a hub do."""
 
 import secrets
+from dataclasses import replace
 from types import SimpleNamespace
 
 import fedward
@@ -25,6 +26,22 @@ def new_job(site, epsilon=None, *, classifies=True, rounds=1, every=1, regions=N
         "evaluation": Evaluation(metric="auc" if classifies else "dice", every=every, noise=noise),
     }
     site.plan = site.plan.model_copy(update=changes)
+
+
+def divided_job(site, subgroups, epsilon=None, *, classifies=False):
+    """Give a site another job that asks for subgroups."""
+    new_job(site, epsilon, classifies=classifies)
+    evaluation = site.plan.evaluation.model_copy(update={"subgroups": subgroups})
+    site.plan = site.plan.model_copy(update={"evaluation": evaluation})
+
+
+def segmented(dice, patients=None):
+    cases = [f"case-{number}" for number in range(len(dice))]
+    return fedward.per_case({"dice": dice}, cases=cases, patients=patients or cases)
+
+
+def grouped(scores, **columns):
+    return fedward.Scores(replace(scores.single, subgroups={name: list(each) for name, each in columns.items()}))
 
 
 def classified(probabilities, labels, patients=None):
@@ -55,3 +72,7 @@ async def released(site, evaluation, /, **token):
 
 def noisy_of(report):
     return Summaries.read(report.summaries).noisy
+
+
+def subgroups_of(report):
+    return {each.value: each for each in Summaries.read(report.summaries).subgroups}

@@ -23,6 +23,8 @@ def plan_of(**spec):
         ({"evaluation": EXTERNAL, "aggregation": {"secure": True}}, "at least 3 sites, and there are 2"),
         ({"evaluation": EXTERNAL, "model": {"network": {}, "local": ["head"]}}, "no values for model.local"),
         ({"evaluation": {"trainAlone": True}}, "set data.testFraction"),
+        ({"evaluation": {"subgroups": {"sex": ["female"]}}}, "divides the test patients"),
+        ({"evaluation": EXTERNAL | {"subgroups": {"sex": ["male", "Male"]}}}, "one name twice"),
         ({"data": {"dataset": "brats", "testFraction": 0.8}}, "no training patients"),
         ({"training": {"adaptationRounds": 1}, "model": {"network": {}, "local": ["head"]}}, "its own model already"),
         ({"training": {"adaptationRounds": 1, "differentialPrivacy": {"targetEpsilon": 8}}}, "does not cover"),

@@ -970,6 +970,21 @@ spec:
                         maximum: 0.0001
                         minimum: 0
                         exclusiveMinimum: true
+                  subgroups:
+                    type: object
+                    description: 'Built-in tasks: columns of the sites'' tables, each with the values whose test patients
+                      are also scored apart, such as {sex: [female, male]}. A site releases only the columns that its policy
+                      lists'
+                    minProperties: 1
+                    maxProperties: 4
+                    additionalProperties:
+                      type: array
+                      minItems: 1
+                      maxItems: 16
+                      items:
+                        type: string
+                        minLength: 1
+                        maxLength: 64
                 default: {}
               transport:
                 type: object
@@ -1552,12 +1567,13 @@ spec:
             && (!has(self.spec.evaluation.noise.epsilon) || self.spec.evaluation.noise.epsilon == oldSelf.spec.evaluation.noise.epsilon))
             && (has(self.spec.evaluation.noise.delta) == has(oldSelf.spec.evaluation.noise.delta) ? !has(self.spec.evaluation.noise.delta)
             || self.spec.evaluation.noise.delta == oldSelf.spec.evaluation.noise.delta : !has(self.spec.model.auto) && (has(self.spec.evaluation.noise.delta)
-            ? self.spec.evaluation.noise.delta == 1e-05 : oldSelf.spec.evaluation.noise.delta == 1e-05)))))) && (has(self.spec.transport)
-            == has(oldSelf.spec.transport) && (!has(self.spec.transport) || self.spec.transport == oldSelf.spec.transport))
-            && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking) || self.spec.tracking ==
-            oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) && (!has(self.spec.resources)
-            || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu) || true
-            && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            ? self.spec.evaluation.noise.delta == 1e-05 : oldSelf.spec.evaluation.noise.delta == 1e-05)))) && (has(self.spec.evaluation.subgroups)
+            == has(oldSelf.spec.evaluation.subgroups) && (!has(self.spec.evaluation.subgroups) || self.spec.evaluation.subgroups
+            == oldSelf.spec.evaluation.subgroups)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
+            || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
+            (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
+            && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
+            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
             || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
             has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
             oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)

@@ -342,6 +342,15 @@ spec:
                                 \ this \u03B5"
                               minimum: 0
                               exclusiveMinimum: true
+                            subgroups:
+                              type: array
+                              description: Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups
+                                may divide the test scores; none if left out
+                              maxItems: 16
+                              items:
+                                type: string
+                                minLength: 1
+                                maxLength: 64
                     samePatientsAs:
                       type: string
                       description: Another dataset with some of the same patients. Their privacy losses, also earlier ones,
@@ -797,6 +806,15 @@ spec:
                           \ \u03B5"
                         minimum: 0
                         exclusiveMinimum: true
+                      subgroups:
+                        type: array
+                        description: Columns of the dataset's tables, such as sex, by which a job's evaluation.subgroups may
+                          divide the test scores; none if left out
+                        maxItems: 16
+                        items:
+                          type: string
+                          minLength: 1
+                          maxLength: 64
                   floor:
                     type: array
                     description: 'Deprecated: use requiredFilters'

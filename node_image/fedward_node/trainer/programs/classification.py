@@ -24,6 +24,7 @@ from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.pretrained import find_weights
 from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.private_sums import PrivateSums
+from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.pretrained import DINOV2_SMALL
@@ -61,11 +62,12 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
         return score_cases([head.logits_of(each.kept[None], tensors)[0] for each in examples], examples, plan)
 
     samples = len({each.patient for each in cases.training}) if is_private else len(cases.training)
+    groups = CaseGroups(job, plan)
     for task in _connect(tensors, cases, samples):
         task.load(tensors)
         if task.tests:
             store.delete()  # a program that trains alone is killed after its test
-            task.submit_test(score(cases.test))
+            task.submit_test(groups.add_to(score(cases.test)))
             continue
         metrics = score(cases.validation) if task.evaluates else None
         reported = trainer.take_round(tensors, task) if trainer and task.trains else {}
@@ -125,10 +127,11 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
             task.progress(len(logits) / len(examples), stage="evaluate")
         return score_cases(logits, examples[: len(logits)], plan)
 
+    groups = CaseGroups(job, plan)
     for task in _connect(network, cases, len(cases.training)):
         task.load(network)
         if task.tests:
-            task.submit_test(score(cases.test, task))
+            task.submit_test(groups.add_to(score(cases.test, task)))
             continue
         metrics = score(cases.validation, task) if task.evaluates else None
         steps, loss = fine_tune(network, cases.training, plan, task, precision) if task.trains else (0, np.nan)

@@ -17,6 +17,7 @@ from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.dp_sgd import DpSgd
+from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
@@ -68,6 +69,7 @@ def main() -> None:
     if device.type != "cpu" and plan.rounds.count and not plan.is_external(job.site):
         try_step(network, plan)
     cases = load_cases(job.folders, plan, threads, job.state, is_external=plan.is_external(job.site))
+    groups = CaseGroups(job, plan)
     federation = fedward.connect(
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )
@@ -78,7 +80,8 @@ def main() -> None:
         task.load(network)
         repair_variances(network)
         if task.tests:
-            task.submit_test(score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True))
+            scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True)
+            task.submit_test(groups.add_to(scores))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)

@@ -15,9 +15,12 @@ COVERED_AS_A_WHOLE = {
     "JobRef": {"uid", "attempt"},
     "VersionRange": {"lowest", "highest"},
     "MeanMetric": {"sum", "count"},
-    "Summaries": {"moments", "histograms", "gains", "noisy_means", "noisy_classes", "cases"},
+    "Summaries": {"moments", "histograms", "gains", "noisy_means", "noisy_classes", "cases", "subgroups"},
+    "SubgroupSums": {"column", "value", "name", "moments", "positive", "negative", "auc", "noisy"},
+    "Decisions": {"patients", "cases", "correct"},
     "NoisySums": {"values", "deviation"},
-    "SingleCases": {"patients", "metrics", "probabilities", "labels"},  # never leave; see test_noisy_scores.py
+    # These never leave; see test_noisy_scores.py and test_subgroups.py.
+    "SingleCases": {"patients", "metrics", "probabilities", "labels", "subgroups", "ranks", "decisions"},
     "Column": {"values"},
     "Moments": {"patients", "cases", "sum", "squares", "cubes"},
     "Histogram": {"positive", "negative", "auc", "threshold", "is_most_probable"},
@@ -61,7 +64,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
     await call.write(pb.SiteMessage(failure=pb.Refusal(reason="TrainingFailed")))
     await hub.receive("failure")
     call.cancel()
-    empty = {"moments", "gains", "histograms", "noisy"}  # recorded if there are any; see test_evaluations.py
+    empty = {"moments", "gains", "histograms", "noisy", "subgroups"}  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):
             assert set(rule.facts) - empty <= site.audit.of(rule.event)[0].keys()

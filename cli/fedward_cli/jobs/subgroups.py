@@ -1,0 +1,28 @@
+"""Warn before a local run if a site will have no results for some of the job's subgroups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from fedward_cli.errors import InputError, visible
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.privacy.account import allowance_of
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
+
+
+def subgroup_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
+    """Yield the columns that a site's policy does not list, and what is wrong with its tables. No scan is read."""
+    if not plan.evaluation.subgroups:
+        return
+    from fedward_imaging.datasets.subgroups import read_subgroups  # slow: imports the readers of images
+
+    for site in filter(job.policies.__contains__, plan.test_sites):
+        allowed = allowance_of(plan, site, job.policies[site].spec).subgroups
+        for column in sorted(plan.evaluation.subgroups.keys() - allowed.keys()):
+            yield visible(f'{site}: there are no results by "{column}"; list it in privacy.evaluation.subgroups')
+        try:
+            found = read_subgroups(job.data_folder(site), plan.data, allowed)
+        except (InputError, RefusedError):
+            continue  # the run reports that it finds no cases
+        yield from (visible(f"{site}: {warning}") for warning in found.warnings)

@@ -1,0 +1,109 @@
+"""Pool what the sites have released of the subgroups of their test patients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
+from functools import reduce
+from operator import add
+from typing import Any
+
+from fedward_cli.results.pooling import SiteEvaluation
+from fedward_cli.results.scores import Split, SubgroupScore
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import AUC
+from fedward_protocol.scores.estimates import noisy
+from fedward_protocol.scores.estimates.means import mean_interval
+from fedward_protocol.scores.estimates.noisy_sums import GROUP_ENTRIES, MEAN_ENTRIES
+from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums, auc_of_subgroup
+
+_TESTS: tuple[Split, ...] = ("test", "external")
+
+_BySite = Mapping[str, SubgroupSums]
+_Figures = Iterator[dict[str, Any]]
+"""Each has the fields of a `SubgroupScore` that depend on the sums."""
+
+
+def subgroup_scores(
+    plan: Plan, found: Mapping[Split, Mapping[str, SiteEvaluation]], thresholds: Mapping[str, float]
+) -> Iterator[SubgroupScore]:
+    """Yield the scores of each subgroup of the plan, over the sites that have released it."""
+    classes = [each.key for each in scored_classes(plan.data.targets or ())]
+    task = plan.model.built_in_task
+    names = classes or ([task.default_metric] if task else [])
+    for split in _TESTS:
+        released: dict[tuple[str, str, str], dict[str, SubgroupSums]] = {}
+        for site, evaluation in found.get(split, {}).items():
+            for sums in evaluation.summaries.subgroups:
+                released.setdefault((sums.column, sums.value, sums.name), {})[site] = sums
+        for column, group in _groups(plan):
+            for name in names:
+                by_site = released.get((column, group, name), {})
+                label = name if len(classes) > 1 else ""
+                figures = _of_class(by_site, thresholds.get(name)) if classes else _of_metric(name, by_site)
+                for fields in figures:
+                    yield SubgroupScore(split=split, column=column, subgroup=group, label=label, **fields)
+
+
+def missing_subgroups(plan: Plan, scores: Sequence[SubgroupScore]) -> Iterator[str]:
+    """Yield a sentence if some subgroups of the plan have no score."""
+    scored = {(score.column, score.subgroup) for score in scores}
+    missing = [f"{column} {group}" for column, group in _groups(plan) if (column, group) not in scored]
+    if missing:
+        too_few = "too few for the noise" if plan.evaluation.noise else "too few for minCases, also by difference"
+        yield (
+            f"some subgroups have no score ({', '.join(missing)}): the sites' policies do not list the column, their "
+            f"tables lack the value, or the test patients are {too_few}"
+        )
+
+
+def _groups(plan: Plan) -> list[tuple[str, str]]:
+    return [(column, group) for column, groups in sorted((plan.evaluation.subgroups or {}).items()) for group in groups]
+
+
+def _of_metric(name: str, by_site: _BySite) -> _Figures:
+    exact = {site: each.moments for site, each in by_site.items() if each.moments and each.moments.patients}
+    if exact:
+        total = reduce(add, exact.values())
+        estimate = asdict(mean_interval(total, (0.0, 1.0)))
+        yield {"metric": name, "patients": total.patients, "cases": total.cases, "sites": tuple(exact), **estimate}
+    sums = {site: each.noisy for site, each in by_site.items() if each.noisy and len(each.noisy.values) <= MEAN_ENTRIES}
+    if sums and (mean := noisy.mean_score(reduce(add, sums.values()))):
+        yield {"metric": name, "sites": tuple(sums), **_with_noise(mean)}
+
+
+def _of_class(by_site: _BySite, threshold: float | None) -> _Figures:
+    yield from _of_exact_class(by_site)
+    sums = {site: each.noisy for site, each in by_site.items() if each.noisy}
+    sums = {site: each for site, each in sums.items() if len(each.values) == 2 * GROUP_ENTRIES}
+    if not sums:
+        return
+    total = reduce(add, sums.values())
+    common = {"statistic": "pooled", "sites": tuple(sums)}
+    if auc := noisy.auc_score(total):
+        yield {"metric": AUC, "binning_error": noisy.binning_error(total), **common, **_with_noise(auc)}
+    if threshold is not None:
+        for metric, share in noisy.decision_scores(total, threshold).items():
+            yield {"metric": metric, **common, **_with_noise(share)}
+
+
+def _of_exact_class(by_site: _BySite) -> _Figures:
+    with_auc = {site: each for site, each in by_site.items() if each.auc is not None}
+    if auc := auc_of_subgroup(list(with_auc.values())):
+        # No number of patients: one can have positive and negative cases.
+        cases = sum(side.cases for each in with_auc.values() for side in (each.positive, each.negative) if side)
+        yield {"metric": AUC, "statistic": "within sites", "cases": cases, "sites": tuple(with_auc), **asdict(auc)}
+    sides = {
+        "sensitivity": {site: each.positive for site, each in by_site.items() if each.positive},
+        "specificity": {site: each.negative for site, each in by_site.items() if each.negative},
+    }
+    for metric, decisions in sides.items():
+        total = sum(decisions.values(), Decisions())
+        if share := total.share_correct():
+            counts = {"patients": total.patients, "cases": total.cases}
+            yield {"metric": metric, "statistic": "pooled", "sites": tuple(decisions), **counts, **asdict(share)}
+
+
+def _with_noise(score: noisy.NoisyScore) -> dict[str, Any]:
+    return {"patients": score.patients, "has_noise": True, **asdict(score.estimate)}

@@ -1,0 +1,168 @@
+"""Release exact test scores by subgroup, so that no sum or difference of them is of fewer patients than `minCases`.
+
+The gateway computes them from the trainer's single cases. `noisy_scores` does so for a job with `evaluation.noise`.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import numpy as np
+
+from fedward_node.gateway.disclosure import Allowance
+from fedward_node.gateway.single_cases import Cases, Mask, Subgroup
+from fedward_protocol.classifier import scored_classes
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Plan
+from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.estimates.predictions import Floats, share_below
+from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
+from fedward_protocol.scores.summaries import Summaries
+from fedward_protocol.wire import federation_pb2 as pb
+
+_ROUNDING = 1e-9
+
+_log = logging.getLogger(__name__)
+
+
+class ExactSubgroups:
+    """Lets the subgroups of a plan leave in one version: a second one could differ by a corrected row."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "subgroups"
+
+    def add(self, leaving: pb.Evaluation, cases: pb.SingleCases, allowance: Allowance, plan: Plan) -> None:
+        """Add the subgroups to a test whose other scores are ready to leave.
+
+        Raises:
+            RefusedError: BAD_METRICS.
+        """
+        found = tuple(_sums(Cases(cases), Summaries.read(leaving.summaries), allowance, plan))
+        if not found:
+            return
+        message = Summaries(subgroups=found).message()
+        digest = hashlib.sha256(message.SerializeToString(deterministic=True)).hexdigest()
+        record = self._folder / plan.digest().hex()
+        if not record.exists():
+            write_file(record, digest)
+        if record.read_text() == digest:
+            leaving.summaries.MergeFrom(message)
+        else:
+            _log.warning("dropped the subgroups of a test, because they differ from those that have left")
+
+
+def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> Iterator[SubgroupSums]:
+    """Yield only parts of totals that leave, since the parts would add up to a withheld one."""
+    groups = list(cases.subgroups(allowance.subgroups))
+    scored = scored_classes(plan.data.targets or ())
+    for target in sorted({each.target for each in scored}):
+        names = [each.key for each in scored if each.target == target]
+        if all(totals.histograms.get(name, Histogram()) != Histogram() for name in names):
+            yield from _of_classes(cases, groups, names, allowance.min_cases)
+    task = plan.model.built_in_task
+    if task is not None and not scored and task.default_metric in totals.moments:
+        yield from _of_metric(cases, groups, task.default_metric, allowance.min_cases)
+
+
+def _of_metric(cases: Cases, groups: Sequence[Subgroup], name: str, min_cases: int) -> Iterator[SubgroupSums]:
+    scores = cases.column(cases.message.metrics, name)
+    for group in _releasable(cases, groups, [np.isfinite(scores)], min_cases):
+        members = group.members & np.isfinite(scores)
+        moments = summarise(scores[members].tolist(), cases.patients[members].tolist())
+        yield SubgroupSums(group.column, group.value, name, moments=moments)
+
+
+def _of_classes(
+    cases: Cases, groups: Sequence[Subgroup], names: Sequence[str], min_cases: int
+) -> Iterator[SubgroupSums]:
+    """A group leaves for all classes of a target or for none, because the others would reveal a withheld class."""
+    labels = {name: cases.column(cases.message.labels, name) for name in names}
+    totals = [own == label for own in labels.values() for label in (1, 0)]
+    releasable = _releasable(cases, groups, totals, min_cases)
+    for name in names:
+        ranks = cases.column(cases.message.ranks, name)
+        is_correct = cases.column(cases.message.decisions, name) == labels[name]
+        for group in releasable:
+            positive = group.members & (labels[name] == 1)
+            negative = group.members & (labels[name] == 0)
+            has_pairs = positive.any() and negative.any()
+            yield SubgroupSums(
+                group.column,
+                group.value,
+                name,
+                positive=_decisions(cases, positive, is_correct),
+                negative=_decisions(cases, negative, is_correct),
+                auc=float(share_below(ranks[positive], ranks[negative]).mean()) if has_pairs else None,
+            )
+
+
+def _decisions(cases: Cases, members: Mask, is_correct: Mask) -> Decisions:
+    return Decisions(len(np.unique(cases.patients[members])), int(members.sum()), int(is_correct[members].sum()))
+
+
+def _releasable(cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask], min_cases: int) -> list[Subgroup]:
+    """Take one group after the other, unless it isolates a few patients of a total together with those taken before.
+
+    Args:
+        cases: of the test.
+        groups: of all columns.
+        totals: the cases of each sum that leaves for the whole site, such as the positive ones.
+        min_cases: the policy's.
+    """
+    one_case_each = []
+    for total in totals:
+        _, first = np.unique(cases.patients[total], return_index=True)
+        one_case_each.append(np.flatnonzero(total)[first])
+    sums = [np.ones(len(cases.patients), bool)]
+    taken = []
+    for group in groups:
+        if not any(group.members[patients].any() for patients in one_case_each):
+            continue
+        membership = np.column_stack([*sums, group.members])
+        if not any(_may_isolate(membership[patients], min_cases) for patients in one_case_each):
+            sums.append(group.members)
+            taken.append(group)
+    return taken
+
+
+def _may_isolate(membership: Mask, min_cases: int) -> bool:
+    """Return whether some weighted sum of these sums might be of fewer patients than `min_cases`.
+
+    The patients are dealt into disjoint sets, each of whose rows span all rows. A combination of the sums that cancels
+    for all patients of one set cancels for everyone. Any other therefore includes a patient of each set. With one
+    column, the number of sets is the size of the smallest group or of the rest. With several, the test errs only
+    towards withholding.
+
+    Args:
+        membership: (patients, sums); whether a patient is in a sum.
+        min_cases: the policy's.
+    """
+    if not len(membership):
+        return False
+    kinds, left = np.unique(membership, axis=0, return_counts=True)
+    rank = np.linalg.matrix_rank(kinds.astype(np.float64))
+    sets = 0
+    while is_small_group(max(sets, 1), min_cases):
+        # Common kinds come first, which saves the rare ones for the sets that need them.
+        available = np.argsort(-left, kind="stable")[: np.count_nonzero(left)]
+        chosen = available[_independent_rows(kinds[available].astype(np.float64))]
+        if len(chosen) < rank:
+            return True
+        left[chosen] -= 1
+        sets += 1
+    return False
+
+
+def _independent_rows(rows: Floats) -> list[int]:
+    """Return the positions of the rows that are no combination of earlier ones (Gram-Schmidt)."""
+    chosen = []
+    while len(remaining := np.flatnonzero(np.linalg.norm(rows, axis=1) > _ROUNDING)):
+        chosen.append(int(remaining[0]))
+        direction = rows[remaining[0]] / np.linalg.norm(rows[remaining[0]])
+        rows = rows - np.outer(rows @ direction, direction)
+    return chosen

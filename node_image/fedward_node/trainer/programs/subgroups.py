@@ -1,0 +1,34 @@
+"""Give the test scores of a built-in task their subgroups."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import replace
+
+import fedward
+from fedward_imaging.datasets.subgroups import read_subgroups
+from fedward_protocol.plan import Plan
+
+_log = logging.getLogger(__name__)
+
+
+class CaseGroups:
+    """The subgroups of a site's cases. They are read at the start, so that the log shows a faulty table early."""
+
+    def __init__(self, job: fedward.Job, plan: Plan) -> None:
+        self._of_cases: Mapping[str, Mapping[str, str]] = {}
+        # Only a baseline has several folders.
+        if plan.evaluation.subgroups and job.site in plan.test_sites and len(job.folders) == 1:
+            found = read_subgroups(job.folders[0], plan.data, plan.evaluation.subgroups)
+            self._of_cases = found.of_cases
+            for warning in found.warnings:
+                _log.warning("%s", warning)
+
+    def add_to(self, scores: fedward.Scores) -> fedward.Scores:
+        """Return the scores with each case's groups."""
+        if not self._of_cases:
+            return scores
+        cases = scores.single.cases
+        subgroups = {column: [groups.get(case) for case in cases] for column, groups in self._of_cases.items()}
+        return fedward.Scores(replace(scores.single, subgroups=subgroups))

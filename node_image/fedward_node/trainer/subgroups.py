@@ -1,0 +1,47 @@
+"""Send the gateway what it needs to score the subgroups of a test. It has no names."""
+
+from __future__ import annotations
+
+import logging
+
+import numpy as np
+
+from fedward.scores import CaseScores
+from fedward_protocol.plan import Plan
+from fedward_protocol.wire import federation_pb2 as pb
+
+_MOST_NBYTES = 4_100_000
+"""A message takes 4 MiB."""
+
+_log = logging.getLogger(__name__)
+
+
+def add_subgroups(test: pb.Evaluation, scores: CaseScores, plan: Plan) -> None:
+    """Add each case's groups to a test. One with exact scores has no single cases yet, and gets them too."""
+    wanted = plan.evaluation.subgroups
+    if not (wanted and scores.subgroups and scores.cases):
+        return
+    added = pb.SingleCases() if plan.evaluation.noise else _exact_cases(scores, plan)
+    for column in wanted.keys() & scores.subgroups.keys():
+        positions: dict[str | None, int] = {value: position for position, value in enumerate(wanted[column])}
+        added.subgroups[column].values.extend(positions.get(group, np.nan) for group in scores.subgroups[column])
+    if test.ByteSize() + added.ByteSize() > _MOST_NBYTES:
+        _log.warning("there are no results by subgroup: the test cases times the classes exceed what the gateway takes")
+        return
+    test.summaries.cases.MergeFrom(added)
+
+
+def _exact_cases(scores: CaseScores, plan: Plan) -> pb.SingleCases:
+    _, patients = np.unique(scores.patients, return_inverse=True)
+    cases = pb.SingleCases(patients=patients.tolist())
+    task = plan.model.built_in_task
+    if task is not None and task.default_metric in scores.values:
+        cases.metrics[task.default_metric].values.extend(scores.values[task.default_metric])
+    for name, known in scores.predictions().items():
+        _, ranks = np.unique(known.scores, return_inverse=True)
+        parts = ((cases.labels, known.is_positive), (cases.decisions, known.is_predicted), (cases.ranks, ranks))
+        for columns, values_of_known in parts:
+            column = np.full(len(scores.cases), np.nan)
+            column[known.patients] = values_of_known
+            columns[name].values.extend(column.tolist())
+    return cases

@@ -1,0 +1,107 @@
+"""What a site releases of a subgroup of its test patients, and the estimates that follow from several sites'.
+
+A subgroup has no histogram: its cells would differ from those of all patients by single scores. The AUC is therefore
+that of the pairs of a positive and a negative case at the same site.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from fedward_protocol.scores.estimates.intervals import Estimate, Z, wilson_interval
+from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS, Moments
+from fedward_protocol.scores.estimates.noisy_sums import GROUP_ENTRIES, MEAN_ENTRIES, NoisySums
+from fedward_protocol.scores.estimates.roc import hanley_variance
+
+_CANDIDATES = np.linspace(0, 1, 10_001)
+"""The true values that an interval tries."""
+_MOST_CASES = 2**32
+
+
+@dataclass(frozen=True, slots=True)
+class Decisions:
+    """The cases of a class, or all others, and how many of them the classifier gets right."""
+
+    patients: int = 0
+    cases: int = 0
+    correct: int = 0
+
+    def __add__(self, other: Decisions) -> Decisions:
+        return Decisions(self.patients + other.patients, self.cases + other.cases, self.correct + other.correct)
+
+    def check(self) -> None:
+        """Raise ValueError if no cases give these counts."""
+        fit_cases = max(self.patients, self.correct) <= self.cases <= _MOST_CASES
+        if not fit_cases or (self.cases and not self.patients):
+            raise ValueError("a subgroup has impossible counts")
+
+    def share_correct(self) -> Estimate | None:
+        """Return sensitivity or specificity. The interval counts patients, since their cases may be alike."""
+        if not self.cases:
+            return None
+        share = self.correct / self.cases
+        return wilson_interval(share, self.patients) if self.patients >= FEWEST_PATIENTS else Estimate(share)
+
+
+@dataclass(frozen=True, slots=True)
+class SubgroupSums:
+    """One metric or class of the test patients who have one value in a column.
+
+    Attributes:
+        column: as the plan spells it.
+        value: likewise.
+        name: of the metric or the class.
+        moments: of a metric.
+        positive: of a class.
+        negative: likewise.
+        auc: of a class, if it has positive and negative cases.
+        noisy: replaces these four in a job with `evaluation.noise`.
+    """
+
+    column: str
+    value: str
+    name: str
+    moments: Moments | None = None
+    positive: Decisions | None = None
+    negative: Decisions | None = None
+    auc: float | None = None
+    noisy: NoisySums | None = None
+
+    def check(self) -> None:
+        """Raise ValueError if no gateway releases such sums."""
+        for part in (self.moments, self.positive, self.negative):
+            if part is not None:
+                part.check()
+        if self.noisy is not None:
+            self.noisy.check(MEAN_ENTRIES - 1, MEAN_ENTRIES, 2 * GROUP_ENTRIES)
+        has_pairs = all(side and side.cases for side in (self.positive, self.negative))
+        if self.auc is not None and not (0 <= self.auc <= 1 and has_pairs):
+            raise ValueError("a subgroup has an impossible AUC")
+
+
+def auc_of_subgroup(sites: Sequence[SubgroupSums]) -> Estimate | None:
+    """Return the mean of the sites' AUCs, weighted by their pairs, with Newcombe's interval for their patients."""
+    scored = [(site.auc, site.positive, site.negative) for site in sites if site.auc is not None]
+    if not scored:
+        return None
+    pairs = 0
+    ordered = 0.0
+    variance = np.zeros_like(_CANDIDATES)
+    positives = negatives = 0
+    for site_auc, positive, negative in scored:
+        assert positive is not None
+        assert negative is not None
+        own_pairs = positive.cases * negative.cases
+        pairs += own_pairs
+        ordered += own_pairs * site_auc
+        variance += float(own_pairs) ** 2 * hanley_variance(_CANDIDATES, positive.patients, negative.patients)
+        positives += positive.patients
+        negatives += negative.patients
+    auc = ordered / pairs
+    if min(positives, negatives) < FEWEST_PATIENTS:
+        return Estimate(auc)
+    fitting = [auc, *_CANDIDATES[(_CANDIDATES - auc) ** 2 <= Z**2 * variance / float(pairs) ** 2].tolist()]
+    return Estimate(auc, min(fitting), max(fitting))
