@@ -44,7 +44,6 @@ nav:
   - Security:
       - Threat model: threat-model.md
       - Privacy: privacy.md
-      - Cohorts and opt-outs: cohorts.md
       - Review and approve jobs: approving.md
   - Reference:
       - Glossary: glossary.md
