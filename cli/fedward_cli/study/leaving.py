@@ -116,7 +116,7 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
 
 def _subgroups(account: Account, groups: str) -> Leaving:
     allowance = account.allowance
-    columns = ", ".join(f'"{column}" ({len(values)} groups)' for column, values in allowance.subgroups.items())
+    columns = ", ".join(f'"{column}"' for column in allowance.subgroups)
     if allowance.noise:
         protection = "the same noise and ε cover them"
     elif allowance.min_cases > 1:

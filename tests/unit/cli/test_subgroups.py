@@ -145,7 +145,7 @@ def test_the_review_names_the_listed_columns_and_what_protects_them():
 
     exact = review(subject(plan, rules))
     protection = "exact; of 5 or more patients, also by difference within this job, but not between jobs"
-    assert rows(exact) == [('Test scores and counts by "sex" (2 groups)', protection)]
+    assert rows(exact) == [('Test scores and counts by "sex"', protection)]
     assert "diagnosis and subgroups" in exact.warnings[0]
     assert not rows(review(subject(plan)))
 
