@@ -97,8 +97,9 @@ class Evaluations:
         _count_accuracy(recounted, decided(scores, self._plan, thresholds))
         return recounted
 
-    def write_table(self, model_digest: bytes, thresholds: Mapping[str, float]) -> Path | None:
+    def write_table(self, model_digest: bytes, thresholds: Mapping[str, float] | None = None) -> Path | None:
         """Write the table of the delivered model's single cases; None if there are none."""
+        thresholds = thresholds or {}
         found = {split: self.scores(model_digest, split) for split in ("validation", "test")}
         splits = {split: decided(each, self._plan, thresholds) for split, each in found.items() if each and each.cases}
         if not splits:
