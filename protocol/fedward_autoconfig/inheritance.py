@@ -13,14 +13,13 @@ from typing import Any
 from fedward_autoconfig.channels import are_shared
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.regions import declares_labels
-from fedward_protocol.classifier import show_target, thresholds_by_target
+from fedward_protocol.classifier import THRESHOLD, show_target, thresholds_by_target
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Frozen, Network, Normalization, Plan, Target
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
-from fedward_protocol.scores.estimates.predictions import THRESHOLD
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 _REASON = "as in model.initial"

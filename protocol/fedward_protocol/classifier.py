@@ -27,6 +27,8 @@ SOLVER = "solver."
 HEAD_TENSORS = ("head.", "features.", "squares.", SOLVER)
 """The prefixes of all tensors of a linear head."""
 METRICS = ("auc", "accuracy", "log_loss")
+THRESHOLD = 0.5
+"""Of a class's probability, where none has been chosen."""
 _MOST_SCORED_CLASSES = 256
 _LONGEST_KEY = 56
 

@@ -18,15 +18,39 @@ from tests.unit.project.test_requirements import locked
 distributions = functools.cache(importlib.metadata.packages_distributions)
 
 
+def environment_of(extras, folder):
+    """Return variables with which Python cannot import what the extras do not install."""
+    allowed = {canonicalize_name(name) for extra in extras.split(",") for name in locked(extra)} | {"fedward"}
+    others = [name for name, found in distributions().items() if allowed.isdisjoint(map(canonicalize_name, found))]
+    (folder / "sitecustomize.py").write_text(f"import sys; sys.modules.update(dict.fromkeys({others!r}))")
+    return os.environ | {"PYTHONPATH": str(folder), "PATH": ""}
+
+
+@pytest.mark.parametrize(
+    ("extra", "package"),
+    [
+        ("operator", "operator/fedward_operator"),
+        ("server", "server_image/fedward_server"),
+        ("gateway", "node_image/fedward_node/gateway"),
+        ("tracker", "cli/fedward_cli/tracking"),
+        ("tracker", "cli/fedward_cli/report"),
+    ],
+)
+def test_an_image_has_all_that_its_modules_import(extra, package, tmp_path):
+    top = ROOT / Path(package).parts[0]
+    paths = [path.relative_to(top).with_suffix("") for path in (ROOT / package).rglob("[a-z]*.py")]
+    assert paths
+    code = "\n".join(f"import {'.'.join(path.parts)}" for path in sorted(paths))
+    done = subprocess.run([FEDWARD[0], "-c", code], env=environment_of(extra, tmp_path), capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+
+
 @pytest.fixture
 def fedward(tmp_path):
     """Run the command; it and its child processes cannot import what the extras do not install."""
 
     def run(extras, *arguments, code=0):
-        allowed = {canonicalize_name(name) for extra in extras.split(",") for name in locked(extra)} | {"fedward"}
-        others = [name for name, found in distributions().items() if allowed.isdisjoint(map(canonicalize_name, found))]
-        (tmp_path / "sitecustomize.py").write_text(f"import sys; sys.modules.update(dict.fromkeys({others!r}))")
-        environment = os.environ | {"PYTHONPATH": str(tmp_path), "PATH": ""}
+        environment = environment_of(extras, tmp_path)
         done = subprocess.run([*FEDWARD, *arguments], env=environment, cwd=tmp_path, capture_output=True, text=True)
         assert done.returncode == code, done.stderr
         return done

@@ -8,8 +8,9 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
+from fedward_protocol.classifier import THRESHOLD as THRESHOLD
+
 MOST_CLASSES = 256
-THRESHOLD = 0.5
 
 Floats = NDArray[np.float64]
 
