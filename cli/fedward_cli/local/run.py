@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward.initial import describe_left_out
+from fedward.preparation import PREPARED, prepared_share
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.guarantees import privacy_warnings
@@ -47,7 +48,7 @@ from fedward_cli.runs import unchanged
 from fedward_cli.runs.folder import Attempt, Folder, begin, locked
 from fedward_cli.runs.observe import History, observe
 from fedward_cli.runs.outcome import Ending, deliver, result_of
-from fedward_cli.runs.progress import of_status
+from fedward_cli.runs.progress import of_status, with_preparation
 from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
@@ -268,7 +269,8 @@ class _Run:
             observer = asyncio.ensure_future(
                 observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
             )
-            watchers = [asyncio.ensure_future(each) for each in (self._watch_disk(), self._watch_loaders())]
+            watching = (self._watch_disk(), self._watch_loaders(), self._watch_preparation())
+            watchers = [asyncio.ensure_future(each) for each in watching]
             try:
                 failure = await self._wait(tasks, observer)
             finally:
@@ -316,6 +318,13 @@ class _Run:
                     self.view.say(f"warning: at {site}, {WAITS_FOR_DATA_WARNING}")
             await asyncio.sleep(_POLL_S)
 
+    async def _watch_preparation(self) -> None:
+        """Show the progress until all sites have connected: while they read their cases, the status does not change."""
+        while True:
+            await asyncio.sleep(_POLL_S)
+            if any(not site.last_seen for site in self.history.status.sites):
+                self._show()
+
     def _start(self, commands: Commands) -> dict[str, _Task]:
         """Start everything at once; each process waits for what it needs."""
 
@@ -327,6 +336,7 @@ class _Run:
             # It depends on the plan alone, so it would fail again with the same exit code.
             tasks["initialise"] = start(commands.initialise(), range(256))
         for site in self.attempt.plan.sites:
+            (self.folder.program(site) / PREPARED).unlink(missing_ok=True)  # of an earlier attempt
             tasks[f"gateway-{site}"] = start(commands.gateway(site), ())
             tasks[f"trainer-{site}"] = start(commands.trainer(site, self.job.data_folder(site)), (0, REFUSED))
         return tasks
@@ -412,12 +422,18 @@ class _Run:
         if closed:
             self.tensorboard.write(self.history.records, [closed])
             self._write(Ending("Running"))
-        self.view.show(of_status(self.attempt.plan, self.history.status))
+        self._show()
         for site in self.history.status.sites:
             if site.refusals > self.refusals.get(site.name, 0):
                 refused = re.findall(rf"\brefused\b.*\bsite={site.name}\b.*", self.folder.tail("aggregator", 50))
                 self.view.say(f"the aggregator refused an update of {site.name}: {refused[-1] if refused else ''}")
             self.refusals[site.name] = site.refusals
+
+    def _show(self) -> None:
+        status = self.history.status
+        away = (site.name for site in status.sites if not site.last_seen)
+        shares = {site: prepared_share(self.folder.program(site)) for site in away}
+        self.view.show(with_preparation(of_status(self.attempt.plan, status), shares))
 
     def _crashed(self, crash: Crash) -> None:
         self.view.say(str(crash))

@@ -102,6 +102,10 @@ class Folder:
         """Return the folder of a trainer's state."""
         return self.run / "trainers" / site
 
+    def program(self, site: str) -> Path:
+        """Return the folder of the state of a site's training program."""
+        return self.trainer(site) / "program"
+
     def audit(self, site: str) -> Path:
         """Return the folder of a site's audit log."""
         return self.out / "audit" / site

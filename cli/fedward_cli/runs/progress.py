@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from fedward_cli.results.metrics import shown_overall
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
+
+PREPARE = "prepare"
+"""The stage in which a site reads its cases, before it connects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +95,15 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
             for site in status.sites
         ),
     )
+
+
+def with_preparation(progress: Progress, shares: Mapping[str, float | None]) -> Progress:
+    """Add the share of prepared cases to the sites that have not connected yet."""
+    sites = []
+    for site in progress.sites:
+        share = shares.get(site.name) if site.state == "Absent" else None
+        sites.append(site if share is None else replace(site, stage=PREPARE, fraction=share))
+    return replace(progress, sites=tuple(sites))
 
 
 def _evaluated_round(status: pb.JobStatus | pb.SiteStatus) -> int | None:

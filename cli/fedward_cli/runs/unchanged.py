@@ -40,7 +40,7 @@ def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.Round
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     for site in sites:
-        state = folder.trainer(site) / "program"
+        state = folder.program(site)
         if rounds := [number for number in changed if (state / f"{UNCHANGED}{number}").exists()]:
             yield _problem(rounds, UNCHANGED_REMEDY, site)
 

@@ -15,14 +15,24 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from fedward_cli.errors import printable
-from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.runs.progress import PREPARE, Progress, SiteProgress
 from fedward_cli.terminal.remaining import RemainingTime, in_words
 from fedward_protocol.scores.known_metrics import digits_of
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
 _STYLES = {"Failed": "red", "Lost": "red", "Refused": "red", "Offline": "yellow", "Submitted": "green"}
-_STAGES = {"fetch": "Fetching", "evaluate": "Evaluating", "submit": "Submitting", "wait": "Waiting"}
-"""What a site does that takes part in a round, unless it trains."""
+_STAGES = {
+    PREPARE: "Preparing",
+    "fetch": "Fetching",
+    "evaluate": "Evaluating",
+    "submit": "Submitting",
+    "wait": "Waiting",
+}
+"""What a site does, unless it trains."""
+_FEW_ROUNDS = 30
+"""Each round of such a job gets a line; of a longer job, each tenth of its rounds."""
+_QUIET_S = 60.0
+"""After so long without a line, any progress gets one."""
 _OTHER_LINES = 6
 """The lines beside the sites' rows: bar and tally, which may both wrap, the heading and the cursor."""
 
@@ -38,23 +48,29 @@ class View:
 
 
 class Lines(View):
-    """Writes a line when round, state or the awaited sites change, and when a site has a problem or recovers."""
+    """Writes a line at each milestone, for other progress once a minute, and when a site has a problem or recovers."""
 
     def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
         self._write = write
         self._clock = clock
         self._remaining = RemainingTime()
-        self._last: tuple[object, ...] = ()
+        self._milestone: tuple[object, ...] = ()
+        self._position: tuple[object, ...] = ()
+        self._written_at = 0.0
         self._problems: dict[str, str] = {}
 
     def show(self, progress: Progress) -> None:
         state = "Training" if progress.state == "Aggregating" else progress.state
-        left = self._remaining.update(progress, self._clock())
+        now = self._clock()
+        left = self._remaining.update(progress, now)
         awaited = progress.message if state.startswith("Waiting") else ""
-        current = (progress.round, state, awaited, left is None)
-        if current != self._last:
-            self._last = current
-            self.say(_summary(progress, left))
+        prepared = _prepared(progress)
+        milestone = (_part_of_rounds(progress), _prepared_quarters(progress), state, awaited, left is None)
+        position = (progress.round, prepared)
+        is_due = position != self._position and now - self._written_at >= _QUIET_S
+        if milestone != self._milestone or is_due:
+            self._milestone, self._position, self._written_at = milestone, position, now
+            self.say(_summary(progress, left) + prepared)
         for site in progress.sites:
             problem = "" if site.state in _HEALTHY and not site.reason else _why(site) or site.state
             if problem != self._problems.get(site.name, "") and progress.outcome is None:
@@ -64,6 +80,21 @@ class Lines(View):
 
     def say(self, text: str) -> None:
         self._write(f"{datetime.now():%H:%M:%S} {printable(text)}")
+
+
+def _part_of_rounds(progress: Progress) -> int:
+    return progress.round if progress.rounds <= _FEW_ROUNDS else 10 * progress.round // progress.rounds
+
+
+def _prepared_quarters(progress: Progress) -> int:
+    """Return how many quarters of its cases the slowest site has prepared. Its connection marks the fourth."""
+    shares = (site.fraction for site in progress.sites if site.stage == PREPARE)
+    return min(3, int(4 * min(shares, default=0.0)))
+
+
+def _prepared(progress: Progress) -> str:
+    shares = [f"{site.name} {site.fraction:.0%}" for site in progress.sites if site.stage == PREPARE]
+    return f"; cases prepared: {', '.join(shares)}" if shares else ""
 
 
 class LiveTable(View):

@@ -10,6 +10,7 @@ from typing import Any
 
 from numpy.typing import NDArray
 
+from fedward.preparation import Preparation
 from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.label_maps import read_label_map
@@ -29,8 +30,15 @@ def check(
         keep: called with each case that is sound by itself.
         threads: number of cases read at a time.
     """
+    preparation = Preparation(len(folder.cases))
+
+    def check_case(case: Case) -> Checked[T]:
+        checked = _check_case(folder, case, channels, keep)
+        preparation.advance()
+        return checked
+
     with ThreadPoolExecutor(threads) as readers:
-        found = list(readers.map(lambda case: _check_case(folder, case, channels, keep), folder.cases))
+        found = list(readers.map(check_case, folder.cases))
     if folder.targets:
         return _mark_copies(found)
     known = frozenset({0}).union(*folder.labels.values())

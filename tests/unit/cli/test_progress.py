@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import itertools
 import re
 from dataclasses import replace
 
@@ -13,7 +14,7 @@ from tests.unit.cli.jobs import UNKNOWN, Kubectl, condition, forbidden, job, sit
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.cluster.watch import follow_job, of_job
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.runs.progress import SiteProgress, of_status
+from fedward_cli.runs.progress import Progress, SiteProgress, of_status, with_preparation
 from fedward_cli.terminal.view import Lines, LiveTable
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -140,6 +141,32 @@ def test_a_line_names_the_sites_that_a_local_run_waits_for(documents: JobFile):
         "0 of 2 sites, waiting for the training programs of north, south",
         "1 of 2 sites, waiting for the training programs of north",
     ]
+
+
+@pytest.mark.parametrize(("seconds", "percents"), [(0, [1, 25, 50, 75]), (3, [1, 21, 25, 45, 50, 70, 75, 95])])
+def test_prepared_cases_get_a_line_for_each_quarter_or_minute(documents: JobFile, seconds, percents):
+    sites = [pb.SiteStatus(name="north", state="Absent"), pb.SiteStatus(name="south", state="Attending")]
+    waiting = of_status(documents.plan(), pb.JobStatus(state="Waiting", sites=sites))
+    lines, screen = [], io.StringIO()
+    view = Lines(lines.append, itertools.count(0, seconds).__next__)
+    for percent in range(1, 101):
+        view.show(with_preparation(waiting, {"north": percent / 100, "south": 1.0}))
+    table = LiveTable(Console(file=screen, width=200, color_system=None))
+    table.show(with_preparation(waiting, {"north": 0.4}))
+    table.close()
+
+    assert [line.partition("; cases prepared: ")[2] for line in lines] == [f"north {each}%" for each in percents]
+    assert "Preparing 40%" in screen.getvalue()
+
+
+@pytest.mark.parametrize(("seconds", "shown"), [(0, [1, *range(10, 101, 10)]), (60, list(range(1, 101)))])
+def test_of_many_quick_rounds_only_some_get_a_line(seconds, shown):
+    lines = []
+    view = Lines(lines.append, itertools.count(0, seconds).__next__)
+    for number in range(1, 101):
+        view.show(Progress("job", "Training", "", number, 100, "auc", None, ()))
+
+    assert [int(re.search(r"round (\d+)/100", line)[1]) for line in lines] == shown
 
 
 def test_a_terminal_shows_a_table_of_the_sites():

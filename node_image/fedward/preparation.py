@@ -1,0 +1,63 @@
+"""The share of a site's cases that its program has prepared.
+
+It stays at the site, in the program's log and state: its steps would reveal the number of cases. Only a local run,
+whose sites are on the same machine, shows it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+import time
+from pathlib import Path
+
+from fedward import job_file
+
+PREPARED = "prepared"
+"""File in the program's state with a whole percentage."""
+
+_LINE_EVERY_S = 60.0
+
+
+class Preparation:
+    """Counts prepared cases from any thread. Outside a job it reports nothing."""
+
+    def __init__(self, cases: int) -> None:
+        self._cases = cases
+        self._done = 0
+        self._logged_at = time.monotonic()
+        self._lock = threading.Lock()
+        is_reporting = job_file.VARIABLE in os.environ and os.environ.get("RANK", "0") == "0"
+        self._state = job_file.job().state if is_reporting else None
+
+    def advance(self) -> None:
+        """Count one more case."""
+        if self._state is None:
+            return
+        with self._lock:
+            before = 100 * self._done // self._cases
+            self._done += 1
+            percent = 100 * self._done // self._cases
+            if time.monotonic() - self._logged_at >= _LINE_EVERY_S:
+                self._logged_at = time.monotonic()
+                sys.stderr.write(f"prepared {self._done} of {self._cases} cases\n")  # a program logs only warnings
+            if percent > before:
+                _write(self._state, percent)
+
+
+def _write(state: Path, percent: int) -> None:
+    # Not durably, and a full disk is reported by what needs the space.
+    with contextlib.suppress(OSError):
+        draft = state / f"{PREPARED}.tmp"
+        draft.write_text(str(percent))
+        draft.replace(state / PREPARED)
+
+
+def prepared_share(state: Path) -> float | None:
+    """Return the share that the program with this state has reported, 0 to 1; None if there is none."""
+    try:
+        return int((state / PREPARED).read_text()) / 100
+    except (OSError, ValueError):
+        return None

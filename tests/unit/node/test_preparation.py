@@ -1,0 +1,28 @@
+"""A program records the share of cases that it has prepared."""
+
+import pytest
+from tests.unit.node.trainer.brats_folders import brats
+
+import fedward
+from fedward import job_file
+from fedward.preparation import prepared_share
+from fedward_imaging.datasets.dataset import load
+from fedward_protocol.plan import Data
+
+
+@pytest.fixture
+def state(tmp_path, monkeypatch):
+    fedward.Job({}, "north", (), tmp_path).write(tmp_path / "job.json")
+    monkeypatch.setenv(job_file.VARIABLE, str(tmp_path / "job.json"))
+    fedward.job.cache_clear()
+    yield tmp_path
+    fedward.job.cache_clear()
+
+
+def test_the_share_rises_with_each_case_that_is_read(state):
+    seen = []
+    load(
+        brats(state / "data", 4), Data(dataset="brats"), 0, lambda _: lambda *_: seen.append(prepared_share(state)) or 1
+    )
+
+    assert [*seen, prepared_share(state)] == [None, 0.25, 0.5, 0.75, 1.0]
