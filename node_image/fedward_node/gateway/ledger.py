@@ -207,13 +207,6 @@ class Ledger:
         with self._transaction() as connection:
             return _reported(connection, _Group(dataset, same_patients))[0]
 
-    def totals(self, token: JobToken) -> tuple[float | None, float]:
-        """Return what `charge_update` does, without a charge."""
-        group = _Group.of(token)
-        delta = token.budget.delta if token.budget else DEFAULT_DELTA
-        with self._transaction() as connection:
-            return _spent(connection, group, delta), _reported(connection, group)[0]
-
     def has_unbounded_updates(self, dataset: str, same_patients: Sequence[str] = ()) -> bool:
         """Return whether an update left without a patient's ε, so that `reported` is no bound."""
         with self._transaction() as connection:

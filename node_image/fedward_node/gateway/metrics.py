@@ -8,21 +8,47 @@ import shutil
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from prometheus_client import Counter, Gauge, Histogram, Info
+from prometheus_client import Counter, Gauge, Histogram, Info, Metric
+from prometheus_client.registry import Collector
 
 from fedward_node.gateway import egress
-from fedward_protocol.job_token import JobToken
+from fedward_protocol.job_token import Budget, JobToken, PatientBudget
 from fedward_protocol.plan import MOST_METRICS, JobIdentity, first_names
 from fedward_protocol.probes import LabelledRegistry
-from fedward_protocol.reasons import Reason
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
 JOB = ("job_namespace", "job_name")
 RECONNECT_S = 15.0
 """A trainer whose stream broke is back after 5 s; for so long it counts as attending."""
+
+
+@dataclass(frozen=True, slots=True)
+class Budgets:
+    """The fields of a job token that say how a data set's privacy loss is counted and limited."""
+
+    dataset: str
+    budget: Budget | None = None
+    patient_budget: PatientBudget | None = None
+    same_patients: tuple[str, ...] = ()
+
+
+class _BeforeScrape(Collector):
+    """Calls a function before the metrics that are registered after it are read."""
+
+    def __init__(self) -> None:
+        self.call: Callable[[], None] = lambda: None
+
+    def describe(self) -> list[Metric]:
+        return []
+
+    def collect(self) -> list[Metric]:
+        self.call()
+        return []
 
 
 class Metrics:
@@ -89,13 +115,20 @@ class Metrics:
         )
         for call in ("Attend", "FetchModel", "SubmitUpdate"):
             self._failed_calls.labels(call)
+        self._read_ledger = _BeforeScrape()
+        registry.register(self._read_ledger)
+        self._unbounded = gauge(
+            "gateway_unbounded", "1 once an update of a dataset has left without noise for this unit", "dataset", "unit"
+        )
         self._spent = gauge(
             "gateway_spent_epsilon",
             "Privacy loss of a dataset by what is protected, update or patient; absent without guarantee",
             *("dataset", "unit"),
         )
         self._budget = gauge(
-            "gateway_budget_epsilon", "Privacy budget of a dataset, likewise; absent without limit", "dataset", "unit"
+            "gateway_budget_epsilon",
+            "Privacy budget in a dataset's latest job token, likewise; absent without limit",
+            *("dataset", "unit"),
         )
         self.ledger_entries = gauge(
             "gateway_ledger_entries", "Charges in the privacy ledger; falls only if it is replaced"
@@ -134,15 +167,28 @@ class Metrics:
         """Count a failed call to the hub."""
         self._failed_calls.labels(call).inc()
 
-    def show_budget(self, token: JobToken) -> None:
+    def show_budget(self, token: JobToken | Budgets) -> None:
         """Show the budgets of the token's data set."""
         for unit, budget in (("update", token.budget), ("patient", token.patient_budget)):
             _show(self._budget, token.dataset, unit, budget.epsilon if budget else None)
 
-    def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float) -> None:
-        """Show the privacy loss of a data set; that of a patient is 0 if no trainer reported one."""
-        _show(self._spent, dataset, "update", epsilon)
-        _show(self._spent, dataset, "patient", patient_epsilon or None)
+    def show_spent(self, dataset: str, epsilon: float | None, patient_epsilon: float | None) -> None:
+        """Show the privacy loss of a data set; None if an update has left without such a guarantee."""
+        for unit, spent in (("update", epsilon), ("patient", patient_epsilon)):
+            _show(self._spent, dataset, unit, spent)
+            self._unbounded.labels(dataset, unit).set(spent is None)
+
+    def watch_ledger(self, show: Callable[[], None]) -> None:
+        """Call `show` before each scrape. If it raises a RefusedError, no privacy loss is shown."""
+
+        def show_or_clear() -> None:
+            try:
+                show()
+            except RefusedError:  # the other metrics must still show a broken disk
+                self._spent.clear()
+                self._unbounded.clear()
+
+        self._read_ledger.call = show_or_clear
 
     def watch_volumes(self, folders: Mapping[str, Path]) -> None:
         """Show the free space of folders, by name."""

@@ -182,9 +182,7 @@ class NoisyReleases:
             else:
                 summaries = Summaries(noisy=noisy_summary(cases, plan, deviation, random, is_test=False))
             drawn = summaries.message().SerializeToString()
-            stored = self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
-            self._metrics.show_spent(token.dataset, *self._ledger.totals(token))
-            return stored
+            return self._ledger.charge_scores(token, noise, model.digest.hex(), drawn, is_test=is_test)
 
         try:
             stored = await asyncio.to_thread(charge)

@@ -25,6 +25,7 @@ from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.model_store import ModelStore
 from fedward_node.gateway.noisy_scores import NoisyReleases
 from fedward_node.gateway.relay import Aggregators, AttendContext, Plans, Session, check_sender, verify_token
+from fedward_node.gateway.spending import Spending
 from fedward_node.gateway.submission import Submissions, SubmitContext
 from fedward_protocol import logs, rpc
 from fedward_protocol.job_token import WORK_ORDER_KEY, JobToken
@@ -94,6 +95,7 @@ class Gateway:
         self._masking = Masking(state / "masking", certificates.current)
         self._submissions = Submissions(state, self._masking, self._audit, metrics, self._cohorts)
         self._noisy = NoisyReleases(state, metrics)
+        self._spending = Spending(state, metrics)
         self._models = ModelStore(state / "models")
         self._deliveries = Deliveries(self._models, self._aggregators, self._audit, metrics)
         self._transfers: dict[str, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(TRANSFERS))
@@ -141,8 +143,6 @@ class Gateway:
     async def attend(self, _: object, context: AttendContext) -> None:
         """Relay a trainer's session until the hub ends it or the token expires."""
         async with self._authorized(context, "Attend") as token:
-            self._metrics.show_budget(token)
-            await self._submissions.show_shared_loss(token)
             session = Session(
                 token,
                 self._plans,
@@ -232,6 +232,7 @@ class Gateway:
             job = token.job
             logs.about(job=f"{job.namespace}/{job.name}", attempt=token.attempt)
             self._metrics.of(job).seen()
+            self._spending.remember(token)
             yield token
             return
         except RefusedError as error:

@@ -120,13 +120,6 @@ class Submissions:
         self._relayed: dict[str, IncomingUpdate] = {}
         self._uploads = Limiter("upload")
         self._filtering = asyncio.Lock()  # filters need a whole core, and scratch space as large as the model
-        for dataset in self._ledger.datasets():
-            metrics.show_spent(dataset, self._ledger.spent(dataset), self._ledger.reported(dataset))
-
-    async def show_shared_loss(self, token: JobToken) -> None:
-        """Show the loss of all data sets with the token's patients. The ledger does not store which these are."""
-        if token.same_patients:
-            self._metrics.show_spent(token.dataset, *await asyncio.to_thread(self._ledger.totals, token))
 
     async def submit(
         self, token: JobToken, plan: Plan, context: SubmitContext, channel: grpc.aio.Channel
@@ -268,7 +261,6 @@ class Submissions:
         spent, reported = await asyncio.to_thread(
             self._ledger.charge_update, token, header.round, header.digest.hex(), release.digest, release.cost, loss
         )
-        self._metrics.show_spent(token.dataset, spent, reported)
 
         header.release.CopyFrom(
             pb.Release(

@@ -217,6 +217,14 @@ async def test_the_spent_epsilon_beside_a_shared_budget_is_that_of_all_its_datas
     assert site.value("gateway_spent_epsilon", dataset="brats", unit="patient") == 1.5
 
 
+async def test_a_restart_does_not_change_the_epsilon_of_a_shared_budget(site):
+    Ledger(site.folder / "gateway/ledger.db").charge_reported("all", ("earlier", 1, "a"), 1.5, 1e-5, None)
+    (await site.connect(patient_budget=PatientBudget(epsilon=2.0), same_patients=("all",))).cancel()
+    await site.restart()
+    shown = [site.value(f"gateway_{each}_epsilon", dataset="brats", unit="patient") for each in ("spent", "budget")]
+    assert shown == [1.5, 2.0]
+
+
 async def test_a_plan_can_allow_more_metrics(site, make_update):
     site.plan = site.plan.model_copy(update={"evaluation": Evaluation(max_metrics=100)})
     (await site.connect()).cancel()
