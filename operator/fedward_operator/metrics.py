@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
 from importlib.metadata import version
@@ -50,6 +51,23 @@ _HUB: Gauges = {
     "job_sites_wanted": ("Sites in a job's plan", _JOB),
     "job_sites_ready": ("Sites that take part or have finished", _JOB),
     "job_score": ("Score of the last evaluated model", (*_JOB, "metric")),
+    "job_evaluated_round": ("Round of the last evaluated model; 0 is the initial one", _JOB),
+    "job_metric": ("Mean over the validation cases of all sites, of that model", (*_JOB, "metric")),
+    "job_metric_direction": (
+        "1 if a higher value is better, -1 if a lower one is; absent if unknown",
+        (*_JOB, "metric"),
+    ),
+    "job_site_metric": (
+        "Mean over a site's validation cases, of the last model it evaluated",
+        (*_JOB, "site", "metric"),
+    ),
+    "job_model_round": ("Round of the best model, which is delivered; of the last one if no metric selects", _JOB),
+    "job_model_score": ("Score of that model", (*_JOB, "metric")),
+    "job_planned_epsilon": (
+        "ε of a training or held-out patient after all planned rounds; infinite without noise, NaN if it depends on "
+        "the site; absent for a job planned before 0.4",
+        (*_JOB, "unit", "caveat"),
+    ),
     "job_site_state": ("1 for the current state of a site in a running job", (*_JOB, "site", "state")),
     "job_site_round": ("The last round of a site in a running job", (*_JOB, "site")),
     "site_connected": ("1 for a connected site", ("site",)),
@@ -64,6 +82,10 @@ _SITE: Gauges = {
     "site_job_state": ("1 for the current state of the site's part in a job", (*_JOB, "state")),
     "site_job_queue_position": ("A job's place among those that wait for a slot", _JOB),
     "policy_ready": ("1 if there is exactly one valid SitePolicy", ()),
+    "policy_budget_epsilon": (
+        "Privacy budget of a data set in the policy; infinite without limit",
+        ("dataset", "unit"),
+    ),
     "dataset_cases": ("Cases found by the last inspection of a data set", ("dataset",)),
     "gpus_allowed": ("GPUs that the policy allows for all trainers together", ()),
     "gpus_used": ("GPUs that trainers use", ()),
@@ -129,15 +151,19 @@ class Metrics(Collector):
 
 
 def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> Iterator[Sample]:
+    from fedward_operator.hub.results import Results  # a process loads only its own role
+
     if authority.ready.is_set():
         yield "authority_not_after_timestamp_seconds", (), authority.current.ends.timestamp()
     # An earlier attempt's Job may still be terminating.
     aggregators = {each.owner: each for each in sorted(caches.aggregators.values(), key=lambda each: each.attempt)}
     nsites = 0
+    results = Results(caches)
     # The most recently changed jobs are last in the cache.
     for view in caches.jobs.values()[: -_MAX_JOBS - 1 : -1]:
         job = view.read()
         yield from _job_samples(view.key, job)
+        yield from results.samples(view, job)
         if (aggregator := aggregators.get(view.uid)) is not None:
             yield "job_aggregator_failures", view.key, aggregator.failures
         found = job["status"].get("conditions") or ()
@@ -173,14 +199,20 @@ def _job_samples(key: tuple[str, str], job: Mapping[str, Any]) -> Iterator[Sampl
         yield "job_created_timestamp_seconds", key, created.timestamp()
     if "queuePosition" in status:
         yield "job_queue_position", key, status["queuePosition"]
-    if "score" in status:
-        yield "job_score", (*key, job["spec"].get("evaluation", {}).get("metric") or "dice"), status["score"]
     for each in found:
         if each["status"] == "True":
             yield "job_condition", (*key, each["type"], each["reason"]), 1
         # A hub without trackers is no problem of the job.
         if each["type"] == "Tracked" and each["status"] != "Unknown" and each["reason"] != "HubDoesNotTrack":
             yield "job_tracked", key, each["status"] == "True"
+
+
+def _budget_samples(policy: SitePolicySpec) -> Iterator[Sample]:
+    for dataset in policy.datasets:
+        privacy = policy.for_dataset(dataset.name).privacy
+        for unit, budget in (("update", privacy.budget), ("patient", privacy.patient_budget)):
+            epsilon = budget.epsilon if budget else None
+            yield "policy_budget_epsilon", (dataset.name, unit), math.inf if epsilon is None else epsilon
 
 
 def site_samples(
@@ -191,6 +223,8 @@ def site_samples(
     certificate_expires: datetime | None,
 ) -> Iterator[Sample]:
     yield "policy_ready", (), policy is not None
+    if policy is not None:
+        yield from _budget_samples(policy)
     for part in caches.site_jobs.values()[-_MAX_JOBS:]:
         key = part.spec["job"]["namespace"], part.spec["job"]["name"]
         yield "site_job_state", (*key, part.status.get("state", "Pending")), 1

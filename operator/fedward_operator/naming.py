@@ -41,6 +41,8 @@ TRAINER_DIGEST = "fedward.io/trainer-digest"
 OFFER = "fedward.io/offer"
 STATISTICS = "fedward.io/statistics"
 """On a site's Lease. Not a part of the offer, which earlier hubs discard if it has a field that they lack."""
+PRIVACY_LOSS = "fedward.io/privacy-loss"
+"""On the ConfigMap of a plan: the ε that it gives each patient."""
 INSPECT = "fedward.io/inspect"
 """On a SitePolicy: changing the value starts a new inspection of all data sets."""
 

@@ -271,6 +271,7 @@ def job_status(state: JobState, connections: Connections, now: float) -> pb.JobS
         metrics=state.scores,
         evaluated_round=state.evaluated_round,
         thresholds=state.thresholds,
+        best_score=state.best_score,
     )
     if state.latest is not None:
         status.latest.CopyFrom(model_ref(state.latest))

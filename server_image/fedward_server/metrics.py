@@ -79,7 +79,8 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     "site_weight": ("The site's share in the last aggregate, 0 to 1; 0 while it was not in it", _SITE),
     "site_stage_seconds": ("Duration of a stage in the site's last counted round", ("site", "stage")),
     "site_spent_epsilon": (
-        "Privacy loss of the site's dataset so far, reported by its gateway; absent without a private mechanism",
+        "Privacy loss of the site's whole dataset in all jobs, by its gateway's noise; absent if this job has none, "
+        "infinite if another had none",
         _SITE,
     ),
     "site_cases_per_second": ("Training throughput; absent unless the hospital exports it", _SITE),
@@ -191,7 +192,8 @@ def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
         yield "site_stage_seconds", (name, stage), seconds
     release = part.update.release
     if release is not None and release.epsilon > 0 and math.isfinite(release.spent_epsilon):
-        yield "site_spent_epsilon", (name,), release.spent_epsilon
+        # A gateway reports a total of 0 if an earlier update of the dataset left without a guarantee.
+        yield "site_spent_epsilon", (name,), release.spent_epsilon or math.inf
 
 
 def stages_of(update: events.UpdateArrived, opened_at: float) -> dict[str, float]:

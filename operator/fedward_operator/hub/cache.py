@@ -268,6 +268,11 @@ def view_child(item: Mapping[str, Any], content: object = None) -> ChildView:
     )
 
 
+def _view_plan(item: Mapping[str, Any]) -> ChildView:
+    annotations = item["metadata"].get("annotations") or {}
+    return view_child(item, annotations.get(naming.PRIVACY_LOSS, ""))
+
+
 def view_secret(item: Mapping[str, Any]) -> ChildView:
     """Reduce a certificate's Secret to when it is renewed and the CA that signed it."""
     annotations = item["metadata"].get("annotations") or {}
@@ -324,7 +329,7 @@ class HubCaches:
             lambda key, _: queue_site(key[0].removeprefix("fedward-site-")),
         )
         self.site_jobs: Cache[HubSiteJobView] = Cache(view_site_job, of_job, job_of)
-        self.plans: Cache[ChildView] = Cache(view_child, of_job)
+        self.plans: Cache[ChildView] = Cache(_view_plan, of_job)
         self.claims: Cache[ChildView] = Cache(view_child, of_job)
         self.secrets: Cache[ChildView] = Cache(view_secret, of_job)
         self.services: Cache[ChildView] = Cache(lambda item: view_child(item, service_content(item["spec"])), of_job)

@@ -24,6 +24,7 @@ from fedward_operator.api.job import (
 from fedward_operator.hub.cache import Heartbeat, HubCaches, own
 from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.children import Owner, child_manifest
+from fedward_operator.hub.losses import write_losses
 from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
@@ -104,7 +105,7 @@ class Planner:
         if files is None:
             files = await self._make(owner, spec)
             if not isinstance(files, Problem):
-                await self._store(owner, files)
+                await self._store(owner, spec, files)
         return files if isinstance(files, Problem) else _reference(files)
 
     async def _load(self, owner: Owner) -> Mapping[str, str] | Problem | None:
@@ -118,8 +119,10 @@ class Planner:
         self._stored[owner.key] = found["metadata"]["uid"], _digest(found["data"]["plan.json"])
         return dict(found["data"])
 
-    async def _store(self, owner: Owner, files: Mapping[str, str]) -> None:
+    async def _store(self, owner: Owner, spec: FederatedJobSpec, files: Mapping[str, str]) -> None:
         manifest = child_manifest(kinds.CONFIG_MAP, owner, naming.plan(owner.name), immutable=True, data=dict(files))
+        losses = write_losses(Plan.parse(files["plan.json"].encode()), spec.image)
+        manifest["metadata"].setdefault("annotations", {})[naming.PRIVACY_LOSS] = losses
         stored = await self._client.apply(kinds.CONFIG_MAP, manifest, force=False)
         self._stored[owner.key] = stored["metadata"]["uid"], _digest(files["plan.json"])
 
@@ -132,7 +135,7 @@ class Planner:
         if text is None or _digest(text) != known.digest:
             message = f'the ConfigMap "{naming.plan(owner.name)}" was deleted, and what it was made from has changed'
             return replace(known, lost=Problem("PlanLost", message))
-        await self._store(owner, {"plan.json": text})
+        await self._store(owner, spec, {"plan.json": text})
         return replace(known, text=text)
 
     async def _copy_in_site_jobs(self, owner: Owner, digest: str) -> str | None:

@@ -81,7 +81,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     """Return the complete status of a job, with defaults, as the API server returns it."""
     if seen.progress is not None and seen.progress.attempt != decision.attempt:
         seen = replace(seen, progress=None)
-    seen = replace(seen, spec=_with_inherited_task(seen))
+    seen = replace(seen, spec=with_inherited_task(seen.spec, [choice["field"] for choice in seen.notes.choices]))
     before, stage, progress = seen.status, decision.stage, seen.progress
     before_sites = {site["name"]: site for site in before.get("sites") or ()}
     reported = {site.name: site for site in progress.sites} if progress else {}
@@ -128,11 +128,11 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     return checked.model_dump(mode="json", by_alias=True, exclude_none=True)
 
 
-def _with_inherited_task(seen: Observed) -> FederatedJobSpec:
+def with_inherited_task(spec: FederatedJobSpec, chosen_fields: Sequence[str]) -> FederatedJobSpec:
     """Return the spec, which names no task if the job has taken its targets from `model.initial`."""
-    if not any(choice["field"] == "data.targets" for choice in seen.notes.choices):
-        return seen.spec
-    return seen.spec.model_copy(update={"model": seen.spec.model.model_copy(update={"task": CLASSIFICATION.name})})
+    if "data.targets" not in chosen_fields:
+        return spec
+    return spec.model_copy(update={"model": spec.model.model_copy(update={"task": CLASSIFICATION.name})})
 
 
 def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:
@@ -167,7 +167,13 @@ def _model(progress: pb.JobStatus | None) -> Status | None:
     model = progress.best if progress.HasField("best") else progress.latest
     if not model.digest:
         return None
-    return {"round": model.round, "sha256": model.digest.hex(), "thresholds": dict(progress.thresholds) or None}
+    is_scored = progress.HasField("best_score") and math.isfinite(progress.best_score)
+    return {
+        "round": model.round,
+        "sha256": model.digest.hex(),
+        "score": round(progress.best_score, 6) if is_scored else None,
+        "thresholds": dict(progress.thresholds) or None,
+    }
 
 
 def invalid_status(job: Manifest, error: ValidationError, now: datetime) -> Status:

@@ -2039,6 +2039,7 @@ class JobStatus(_message.Message):
     ENDED_EARLY_FIELD_NUMBER: _builtins.int
     METRICS_FIELD_NUMBER: _builtins.int
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
+    BEST_SCORE_FIELD_NUMBER: _builtins.int
     THRESHOLDS_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """Waiting, Training, Aggregating, Evaluating, Completed, Failed"""
@@ -2056,6 +2057,8 @@ class JobStatus(_message.Message):
     """why training ended before its last round; empty where it did not"""
     evaluated_round: _builtins.int
     """the round of that model; 0 is the initial one"""
+    best_score: _builtins.float
+    """of `best`, by the plan's metric"""
     @_builtins.property
     def sites(self) -> _containers.RepeatedCompositeFieldContainer[Global___SiteStatus]: ...
     @_builtins.property
@@ -2091,14 +2094,20 @@ class JobStatus(_message.Message):
         ended_early: _builtins.str = ...,
         metrics: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
         evaluated_round: _builtins.int | None = ...,
+        best_score: _builtins.float | None = ...,
         thresholds: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "best", b"best", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "best", b"best", "best_score", b"best_score", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_best_score", b"_best_score", "_evaluated_round", b"_evaluated_round", "arrived", b"arrived", "attempt", b"attempt", "best", b"best", "best_score", b"best_score", "ended_early", b"ended_early", "evaluated_round", b"evaluated_round", "failure", b"failure", "latest", b"latest", "metrics", b"metrics", "quorum", b"quorum", "quorum_met", b"quorum_met", "round", b"round", "round_opened_at", b"round_opened_at", "rounds", b"rounds", "sites", b"sites", "state", b"state", "thresholds", b"thresholds", "updated_at", b"updated_at"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__best_score: _TypeAlias = _typing.Literal["best_score"]  # noqa: Y015
+    _WhichOneofArgType__best_score: _TypeAlias = _typing.Literal["_best_score", b"_best_score"]  # noqa: Y015
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__best_score) -> _WhichOneofReturnType__best_score | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__evaluated_round) -> _WhichOneofReturnType__evaluated_round | None: ...
 
 Global___JobStatus: _TypeAlias = JobStatus  # noqa: Y015

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
+from tests.unit.operator.hub import factories
 
 from fedward_operator.hub.cache import HubCaches
 from fedward_operator.kube import controller as module
@@ -98,7 +99,8 @@ def scrape():
         caches = HubCaches(lambda _: None, lambda _: None, lambda _: None, lambda: NOON)
         metadata = {"namespace": "research", "name": "brain", "uid": "u", "resourceVersion": "1"}
         created = {"creationTimestamp": "2026-03-02T11:00:00Z"}
-        caches.jobs.put({"metadata": metadata | created, "spec": {"rounds": {"count": 30}}, "status": status})
+        spec = factories.spec(rounds={"count": 30}).model_dump(mode="json", by_alias=True, exclude_unset=True)
+        caches.jobs.put({"metadata": metadata | created, "spec": spec, "status": status})
         caches.sites.put({"metadata": {"name": "north", "uid": "n", "resourceVersion": "1"}})
         offer = {"fedward.io/offer": '{"version": "1", "gpus": 4, "datasets": []}'}
         lease = {"namespace": "fedward-site-north", "name": "fedward-site", "resourceVersion": "1"}

@@ -1260,6 +1260,9 @@ spec:
                     type: string
                     description: SHA-256 of its safetensors file
                     pattern: ^[0-9a-f]{64}$
+                  score:
+                    type: number
+                    description: Its evaluation.metric over the validation cases of all sites
                   thresholds:
                     type: object
                     description: 'Of a classifier: the probability from which each class is predicted'

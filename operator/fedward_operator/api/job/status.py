@@ -37,6 +37,7 @@ class ModelInStatus(Resource):
 
     round: int = Field(ge=0, description="Round that produced it")
     sha256: Sha256 = Field(description="SHA-256 of its safetensors file")
+    score: float | None = Field(None, description="Its evaluation.metric over the validation cases of all sites")
     thresholds: dict[str, float] | None = Field(
         None, max_length=256, description="Of a classifier: the probability from which each class is predicted"
     )

@@ -79,6 +79,7 @@ def test_the_number_of_metric_names_is_limited():
     [
         (release(), 4.5),
         (release(epsilon=0.0), None),
+        (release(spent_epsilon=0.0), float("inf")),
         (release(spent_epsilon=float("inf")), None),
         (None, None),
     ],

@@ -1,0 +1,94 @@
+"""A job's scores and privacy loss as samples of the operator's metrics, which outlast those of its aggregator."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from pydantic import ValidationError
+
+from fedward_operator import naming
+from fedward_operator.api.job import FederatedJobSpec
+from fedward_operator.hub.cache import FederatedJobView, HubCaches
+from fedward_operator.hub.losses import read_losses
+from fedward_operator.hub.planning import evaluation_of
+from fedward_operator.hub.status import with_inherited_task
+from fedward_protocol.scores.known_metrics import direction_of
+
+_MOST_METRICS = 6000
+"""Series of jobs' and their sites' metrics in one scrape. The others are only in the jobs' status."""
+_CACHED_SPECS = 2048
+
+Sample = tuple[str, tuple[str, ...], float]
+
+
+class _Selection(NamedTuple):
+    """How a job compares models."""
+
+    metric: str
+    direction: str
+    regions: tuple[str, ...]
+
+
+class Results:
+    """The results of the jobs in one scrape."""
+
+    def __init__(self, caches: HubCaches) -> None:
+        self._caches = caches
+        self._room = _MOST_METRICS
+
+    def samples(self, view: FederatedJobView, job: Mapping[str, Any]) -> Iterator[Sample]:
+        """Yield those of a job, which is `view.read()`."""
+        key, status = view.key, job["status"]
+        plan = self._caches.plans.get((key[0], naming.plan(key[1])))
+        if plan is not None and plan.owner == view.uid:
+            for loss in read_losses(plan.content):
+                yield "job_planned_epsilon", (*key, loss.unit, loss.caveat), loss.epsilon
+        if "evaluatedRound" in status:
+            yield "job_evaluated_round", key, status["evaluatedRound"]
+        if "model" in status:
+            yield "job_model_round", key, status["model"]["round"]
+        selection = _selection_of(job)
+        if selection is None:
+            return
+        if "score" in status:
+            yield "job_score", (*key, selection.metric), status["score"]
+        if "score" in status.get("model", {}):
+            yield "job_model_score", (*key, selection.metric), status["model"]["score"]
+        metrics = list(_metric_samples(key, status, selection))
+        if len(metrics) <= self._room:  # all or none, or a dashboard could name the wrong site as the worst
+            self._room -= len(metrics)
+            yield from metrics
+
+
+def _metric_samples(key: tuple[str, str], status: Mapping[str, Any], selection: _Selection) -> Iterator[Sample]:
+    for metric, value in status.get("metrics", {}).items():
+        yield "job_metric", (*key, metric), value
+        direction = selection.direction if metric == selection.metric else direction_of(metric, selection.regions)
+        if direction:
+            yield "job_metric_direction", (*key, metric), -1 if direction == "minimize" else 1
+    for site in status.get("sites", ()):
+        for metric, value in site.get("metrics", {}).items():
+            yield "job_site_metric", (*key, site["name"], metric), value
+
+
+def _selection_of(job: Mapping[str, Any]) -> _Selection | None:
+    """Return None if the job has no scores yet, or an invalid spec."""
+    status = job["status"]
+    if "metrics" not in status and "score" not in status:
+        return None
+    chosen = tuple(each["field"] for each in status.get("choices", ()))
+    return _read_selection(json.dumps(job["spec"]), chosen)
+
+
+@lru_cache(_CACHED_SPECS)
+def _read_selection(text: str, chosen: tuple[str, ...]) -> _Selection | None:
+    """Read it from a spec; without the cache, a scrape of many jobs would take seconds."""
+    try:
+        spec = with_inherited_task(FederatedJobSpec.model_validate(json.loads(text)), chosen)
+    except ValidationError:
+        return None
+    evaluation = evaluation_of(spec)
+    return _Selection(evaluation.metric, evaluation.direction, tuple(spec.data.regions or ()))
