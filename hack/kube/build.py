@@ -26,7 +26,7 @@ MODULES = {
     "cyclonus": ("github.com/mattfenwick/cyclonus", "v0.5.6", "/cmd/cyclonus"),
     "kubeconform": ("github.com/yannh/kubeconform", "v0.8.0", "/cmd/kubeconform"),
     "prometheus": ("github.com/prometheus/prometheus", "v0.316.0", "/cmd/prometheus"),  # release 3.16.0
-    "kueue": ("sigs.k8s.io/kueue", "v0.17.8", "/cmd/kueue"),
+    "kueue": ("sigs.k8s.io/kueue", "v0.19.0", "/cmd/kueue"),
     "k3s": ("github.com/k3s-io/k3s", "v1.35.1-0.20260211145931-c5b158798933", "/cmd/server"),
 }
 """Binaries that conda-forge has not, or only old ones: Go module, version and package within the module."""
@@ -165,4 +165,4 @@ if __name__ == "__main__":
     try:
         build(cache(), sys.argv[1:] or [*NEEDED, *OLDER])
     except FileNotFoundError as error:
-        sys.exit(f"This takes Go 1.25 and micromamba on the PATH: {error}")
+        sys.exit(f"This takes Go 1.26 and micromamba on the PATH: {error}")

@@ -44,6 +44,7 @@ def kueue(plane: ControlPlane, folder: Path) -> Iterator[None]:
         "metrics": {"bindAddress": "0"},
         "webhook": {"host": "127.0.0.1", "port": webhook_port, "certDir": str(folder)},
         "leaderElection": {"leaderElect": False},
+        "waitForPodsReady": {"timeout": "1m"},  # by default it evicts after 30 minutes
         "integrations": {"frameworks": ["batch/job"]},
         "featureGates": {"VisibilityOnDemand": False},
     }

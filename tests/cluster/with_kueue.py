@@ -1,4 +1,4 @@
-"""Trainers behind a real Kueue. Run it with `make kueue`, which builds Kueue first."""
+"""Trainers and inspections behind a real Kueue. Run it with `make kueue`, which builds Kueue first."""
 
 from __future__ import annotations
 
@@ -39,14 +39,34 @@ def start_urgent_work(plane, namespace, name):
     return the_pod(plane, namespace, name)
 
 
-def test_a_trainer_waits_for_quota_is_preempted_and_resumes(federation, tmp_path):
-    north, hospital = federation.invite("north", {**POLICY, "queue": "gpus"}), federation.hospital
+def start_work_that_is_never_ready(plane, namespace):
+    container = {"name": "work", "image": "example.org/work:1"}
+    pod = {"spec": {"restartPolicy": "Never", "containers": [container], "nodeSelector": {"node": "absent"}}}
+    job = {"metadata": {"name": "unready", "labels": {"kueue.x-k8s.io/queue-name": "gpus"}}, "spec": {"template": pod}}
+    make(plane, f"/apis/batch/v1/namespaces/{namespace}/jobs", job)
+
+
+def timed_out(plane, namespace):
+    """Return the Jobs that Kueue has evicted because their pods were not ready."""
+    workloads = plane.request("GET", f"{GROUP}/namespaces/{namespace}/workloads")["items"]
+    evicted = (each for each in workloads if "PodsReadyTimeout" in str(each.get("status")))
+    return [each["metadata"]["ownerReferences"][0]["name"] for each in evicted]
+
+
+def test_a_trainer_waits_for_quota_and_resumes_after_preemption_and_an_inspection_is_not_evicted(federation, tmp_path):
+    datasets = [POLICY["datasets"][0] | {"share": "statistics"}]
+    north, hospital = federation.invite("north", {**POLICY, "datasets": datasets, "queue": "gpus"}), federation.hospital
     with kueue(hospital, tmp_path / "kueue"):
         make_queue(hospital, north)
         earlier = start_urgent_work(hospital, north, "earlier")
         federation.start_hub()
         federation.start_site(north)
-        the_pod(hospital, north, "inspection")  # needs no GPU
+        inspection = the_pod(hospital, north, "inspection")  # needs no GPU
+        assert not inspection["spec"].get("initContainers"), "only a simulated node reports such a pod as ready"
+        start_work_that_is_never_ready(hospital, north)
+        assert wait_until("Kueue's timeout has passed", lambda: timed_out(hospital, north)) == ["unready"]
+        assert the_pod(hospital, north, "inspection")["metadata"]["uid"] == inspection["metadata"]["uid"]
+
         federation.submit("brain", [north], backoffLimit=0)
         federation.wait_for_site(state="Queued")
         workloads = f"{GROUP}/namespaces/{north}/workloads"
