@@ -38,8 +38,7 @@ nav:
       - Several jobs: queue.md
       - Upgrade: upgrading.md
       - Images: images.md
-      - Monitoring: monitoring.md
-      - Alerts: alerts.md
+      - Dashboards and alerts: alerts.md
       - Troubleshooting: troubleshooting.md
   - Security:
       - Threat model: threat-model.md

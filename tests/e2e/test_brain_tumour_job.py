@@ -122,11 +122,11 @@ def test_prometheus_discovers_every_component_by_its_annotations(trained, promet
 
 NO_DATA = {
     "federation": {"Firing alerts"},
-    # The job has no privacy filter.
-    "job": {"Privacy loss (ε)"},
-    "site": {"Filter duration", "Privacy loss (ε)", "Privacy budget left", "Budget spent"},
+    # The job has no privacy filter, and no site a real GPU.
+    "job": {"Privacy loss of whole data sets (ε)", "GPU utilisation"},
+    "site": {"Filter duration", "GPU utilisation", "GPU memory", "Loss scale"},
 }
-ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss"}
+ONLY_WHILE_IT_TRAINS = {"Throughput", "Training loss", "Waiting for data"}
 
 
 @pytest.mark.parametrize("dashboard", NO_DATA)

@@ -28,7 +28,7 @@ needs_prometheus = pytest.mark.skipif(PROMETHEUS is None, reason="no Prometheus:
 @dataclass(frozen=True, slots=True)
 class Series:
     labels: Mapping[str, str]
-    value: float
+    values: list[float]
 
 
 class Prometheus:
@@ -37,13 +37,15 @@ class Prometheus:
     Args:
         binary: path of the program.
         configuration: path of its configuration file; data and log are written beside it.
+        flags: further arguments.
     """
 
-    def __init__(self, binary: str | Path, configuration: Path) -> None:
+    def __init__(self, binary: str | Path, configuration: Path, *flags: str) -> None:
         self._address = f"127.0.0.1:{free_ports(1)[0]}"
         command = [
             *(binary, f"--config.file={configuration}", f"--web.listen-address={self._address}"),
             f"--storage.tsdb.path={configuration.parent / 'data'}",
+            *flags,
         ]
         self._process = Component(command, configuration.parent / "prometheus.log")
         try:
@@ -58,17 +60,24 @@ class Prometheus:
     def __exit__(self, *_: object) -> None:
         self._process.stop()
 
-    def query(self, expression: str) -> list[Series]:
-        """Evaluate PromQL now."""
-        result = self._get("query", query=expression)["result"]
-        return [Series(each["metric"], float(each["value"][1])) for each in result]
+    def query(self, expression: str, at: float) -> list[Series]:
+        """Evaluate PromQL at a time in Unix seconds."""
+        result = self._get("query", query=expression, time=at)["result"]
+        return [Series(each["metric"], [float(each["value"][1])]) for each in result]
+
+    def query_range(self, expression: str, start: float, end: float, step: float) -> list[Series]:
+        result = self._get("query_range", query=expression, start=start, end=end, step=step)["result"]
+        return [Series(each["metric"], [float(value) for _, value in each["values"]]) for each in result]
+
+    def label_values(self, label: str, selector: str, start: float, end: float) -> list[str]:
+        return list(self._get(f"label/{label}/values", start=start, end=end, **{"match[]": selector}))
 
     def rules(self) -> dict[str, str]:
         """Return the health of each alert rule by name: `ok`, `unknown` before the first evaluation, or the error."""
         groups = self._get("rules")["groups"]
         return {rule["name"]: rule.get("lastError") or rule["health"] for group in groups for rule in group["rules"]}
 
-    def _get(self, path: str, **parameters: str) -> Any:
+    def _get(self, path: str, **parameters: object) -> Any:
         url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
             with urllib.request.urlopen(url) as answer:
@@ -84,13 +93,21 @@ class Prometheus:
             return False
 
 
+def read_dashboard(name: str) -> Any:
+    (path,) = CHARTS.glob(f"*/dashboards/{name}.json")
+    return json.loads(path.read_text(encoding="utf-8"))
+
+
+def fill(query: str, variables: Mapping[str, str]) -> str:
+    """Replace Grafana's variables."""
+    return Template(query).substitute(variables, __rate_interval="2m", __range="6h")
+
+
 def queries(dashboard: str, **variables: str) -> list[tuple[str, str]]:
-    """Return the panel title and the PromQL of each query in a dashboard, with Grafana's variables filled in."""
-    (path,) = CHARTS.glob(f"*/dashboards/{dashboard}.json")
+    """Return the panel title and the PromQL of each query in a dashboard."""
+    panels = read_dashboard(dashboard)["panels"]
     return [
-        (panel["title"], Template(target["expr"]).substitute(variables, __rate_interval="10s"))
-        for panel in json.loads(path.read_text())["panels"]
-        for target in panel.get("targets", ())
+        (panel["title"], fill(target["expr"], variables)) for panel in panels for target in panel.get("targets", ())
     ]
 
 

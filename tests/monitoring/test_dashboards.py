@@ -1,94 +1,187 @@
-"""Every panel of every dashboard shows data of a small federation, scraped by a real Prometheus."""
+"""What the panels display throughout the life of jobs. `History` in conftest.py says what happened."""
 
 from __future__ import annotations
 
-import re
-import signal
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import ExitStack
-from pathlib import Path
+import math
+import time
 
 import pytest
-import yaml
-from hack.kube.waiting import PATIENCE_S, wait_until
-from tests.monitoring.operators import hub_page, site_page
-from tests.monitoring.prometheus import CHARTS, PROMETHEUS, Prometheus, metrics_page, needs_prometheus, queries
-from tests.process.toy_federation import PROGRAM, config_map
+from hack.kube.waiting import wait_until
+from scipy.optimize import brentq
+from scipy.stats import norm
+from tests.monitoring.grafana import Dashboard
+from tests.monitoring.prometheus import needs_prometheus
+from tests.monitoring.test_rules import RULES
 
 pytestmark = [pytest.mark.process, needs_prometheus]
 
-SLOW_PROGRAM = Path(__file__).with_name("slow_program.py")
-SITES = ("north", "south")
-VARIABLES = {"job_namespace": "research", "job_name": "brain", "site": "north", "metric": "dice"}
-JOB = """
-apiVersion: fedward.io/v1alpha1
-kind: FederatedJob
-metadata: {name: brain, namespace: research}
-spec:
-  model: {script: {configMap: code, entry: slow_program.py}}
-  evaluation: {metric: dice}
-  data: {dataset: brats}
-  sites: {names: [north, south]}
-  rounds: {count: 1000, quorum: 2, deadline: 5m}
-  privacy: {filters: [{name: gaussianNoise, maxNorm: 1.0, multiplier: 12}]}
-"""
-SITE = """
----
-apiVersion: fedward.io/v1alpha1
-kind: FederatedSite
-metadata: {name: %(site)s}
----
-apiVersion: fedward.io/v1alpha1
-kind: SitePolicy
-metadata: {name: %(site)s}
-spec:
-  datasets: [{name: brats, volume: {hostPath: {path: %(folder)s}}}]
-  privacy: {budget: {epsilon: 100, delta: 1.0e-2}}
-"""
+BRAIN = {"job_namespace": "research", "job_name": "brain"}
+CLASSIFIER = {"job_namespace": "clinic", "job_name": "brain"}
+NO_DATA = ("No data", "No data from an aggregator", [])
+FAILED = ["Failed", "QuorumLost"]
+FOREIGN = "foreign code, which Fedward cannot check"
+NO_NOISE = ("not bounded", "no noise for each patient")
+WHOLE_DATA_SETS = "Privacy loss of whole data sets (ε)"
 
 
-def addresses(folder: Path) -> list[str]:
-    """Find where the aggregator and the gateways of a local run serve their metrics."""
-    commands = subprocess.run(["ps", "-eww", "-o", "args"], capture_output=True, text=True, check=True).stdout
-    return re.findall(rf"{folder}/.* --metrics (\S+)", commands)
-
-
-@pytest.fixture(scope="module")
-def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
-    folder = tmp_path_factory.mktemp("monitored")
-    for site in SITES:
-        (folder / site).mkdir()
-    sites = "".join(SITE % {"site": site, "folder": folder / site} for site in SITES)
-    (folder / "job.yaml").write_text(JOB + config_map(PROGRAM, SLOW_PROGRAM) + sites)
-    with ExitStack() as stack:
-        run = subprocess.Popen([sys.executable, "-m", "fedward_cli.main", "run", folder / "job.yaml", "--out", folder])
-        stack.callback(run.wait, PATIENCE_S)
-        stack.callback(run.send_signal, signal.SIGINT)
-        run_pages = wait_until("all serve metrics", lambda: addresses(folder), is_it=lambda it: len(it) == 3)
-        pages = [stack.enter_context(metrics_page(page)) for page in (hub_page(), site_page())]
-        configuration = {
-            "global": {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"},
-            "rule_files": [str(path) for path in CHARTS.glob("*/rules/*.yaml")],
-            "scrape_configs": [{"job_name": "fedward", "static_configs": [{"targets": [*run_pages, *pages]}]}],
-        }
-        (folder / "prometheus.yaml").write_text(yaml.safe_dump(configuration))
-        assert PROMETHEUS is not None
-        yield stack.enter_context(Prometheus(PROMETHEUS, folder / "prometheus.yaml"))
+def gaussian_epsilon(mu, delta):
+    """Solve equation 6 of Balle and Wang (2018)."""
+    return brentq(lambda e: norm.cdf(mu / 2 - e / mu) - math.exp(e) * norm.cdf(-mu / 2 - e / mu) - delta, 0, 50)
 
 
 @pytest.mark.parametrize("dashboard", ["federation", "job", "site"])
-def test_every_query_of_a_dashboard_returns_data(prometheus: Prometheus, dashboard: str) -> None:
-    empty = queries(dashboard, **VARIABLES)
-
-    def remaining() -> list[tuple[str, str]]:
-        # Some panels have data only while a trainer trains, so each query has to return data once.
-        empty[:] = [(title, query) for title, query in empty if not prometheus.query(query)]
-        return empty
-
-    wait_until("every panel has shown data", remaining, is_it=lambda left: not left)
+def test_every_query_has_data_at_some_moment(history, dashboard):
+    variables = BRAIN if dashboard == "job" else {}
+    opened = [history.open(dashboard, moment, **variables) for moment in ("training", "queued")]
+    opened.append(history.open(dashboard, "ended", **CLASSIFIER if variables else {}))
+    panels = opened[0].panels.items()
+    empty = {title for title, panel in panels for it in panel["targets"] if not any(each.query(it) for each in opened)}
+    assert empty == ({"Alerts", "Firing alerts"} if dashboard == "federation" else set()), "rules run only now"
 
 
-def test_prometheus_evaluates_every_alert(prometheus: Prometheus) -> None:
-    wait_until("every rule was evaluated", lambda: set(prometheus.rules().values()), is_it=lambda seen: seen == {"ok"})
+def test_a_firing_alert_is_shown_and_every_rule_can_be_evaluated(history):
+    def now():
+        return Dashboard(history.prometheus, "federation", time.time())
+
+    rows = wait_until("an alert fires", lambda: now()["Firing alerts"])
+    assert ("FedwardJobFailingRepeatedly", "crashing") in [(row["Alert"], row.get("Job")) for row in rows]
+    assert now()["Alerts"] >= 1
+    wait_until("the rules are recorded", lambda: history.prometheus.query("fedward:hub_rules:loaded", time.time()))
+    wait_until("every rule was evaluated", lambda: set(history.prometheus.rules().values()) == {"ok"})
+
+
+@pytest.mark.parametrize("dashboard", ["federation", "job", "site"])
+def test_without_metrics_no_panel_states_anything_about_the_present(history, dashboard):
+    opened = history.open(dashboard, "nothing is scraped", **BRAIN if dashboard == "job" else {})
+    instant = [title for title, panel in opened.panels.items() if panel["targets"][0]["instant"]]
+    stating = {title for title in instant if opened[title] not in NO_DATA}
+    assert stating <= {"Refusals, last hour", WHOLE_DATA_SETS}, "these are about the past"
+
+
+def test_a_queued_job_shows_its_place_and_no_score(history):
+    job = history.open("job", "queued", **BRAIN)
+    assert (job["State"], job["Queue"], job["Round"]) == (["WaitingForTurn"], 2, {"current": 0, "total": 3})
+    assert (job["Latest score"], job["Best score"]) == ("No data", "No data")
+    assert [row["State"] for row in job["Sites"]] == ["Waiting"] * 3
+    (at_site,) = history.open("site", "queued", **BRAIN)["Jobs"]
+    assert (at_site["State"], at_site["Queue"]) == ("Waiting", 2)
+
+
+@pytest.mark.parametrize("moment", ["training", "only operators", "restarted"])
+def test_a_job_that_trains_shows_the_same_after_restarts(history, moment):
+    job = history.open("job", moment, **BRAIN)
+    assert (job["State"], job["Queue"], job["Round"]) == (["Training"], "not queued", {"current": 3, "total": 3})
+    assert job["Latest score"] == job["Best score"] == {"dice": pytest.approx(0.8)}
+    assert (job["Evaluated round"], job["Best round"]) == (1, 1)
+    assert job["Worst site"] == {"south": pytest.approx(0.7)}
+    assert job[WHOLE_DATA_SETS] == pytest.approx(dict.fromkeys(("east", "north", "south"), history.spent))
+
+
+@pytest.mark.parametrize("moment", ["ended", "long ended"])
+def test_a_completed_job_shows_the_final_scores_of_its_journal_although_they_were_never_scraped(history, moment):
+    job, journal = history.open("job", moment, **BRAIN), history.brain.state
+    assert (job["State"], job["Round"]) == (["Completed"], {"current": 3, "total": 3})
+    assert job["Latest score"]["dice"] == pytest.approx(journal.scores["dice"]) == 0.7
+    assert job["Best score"]["dice"] == pytest.approx(journal.best_score) == 0.85
+    assert (job["Evaluated round"], job["Best round"]) == (journal.evaluated_round, journal.best.round) == (3, 2)
+    assert job["Worst site"] == {"north": 0.5}
+    assert {"site": "north", "dice": 0.5, "dice_core": 0.25} in job["Score by site and class"]
+    assert job["Refusals"] == job["Deadline in"] == "No data from an aggregator"
+    assert history.open("job", moment, **BRAIN, metric="hd95")["Worst site"] == {"north": 5}, "lower is better"
+
+
+@pytest.mark.parametrize(("moment", "state"), [("training", ["Training"]), ("ended", FAILED), ("long ended", FAILED)])
+def test_a_classifier_of_the_same_name_in_another_namespace_opens_on_its_own_metric(history, moment, state):
+    job = history.open("job", moment, **CLASSIFIER)
+    assert job["State"] == state
+    assert job.options["metric"][0] == "log_loss"
+    assert job["Latest score"] == {"log_loss": pytest.approx(0.4)}
+    assert job["Worst site"] == {"south": pytest.approx(0.7)}
+
+
+def test_the_federation_lists_each_job_with_its_own_metric(history):
+    federation = history.open("federation", "long ended")
+    rows = {(row["Namespace"], row["Job"]): row for row in federation["Jobs"]}
+    assert [rows["research", "brain"][each] for each in ("State", "Metric", "Score")] == ["Completed", "dice", 0.7]
+    assert (rows["clinic", "brain"]["State"], rows["private", "shared"]["Queue"]) == ("Failed", 3)
+    assert (federation["Failed jobs"], federation["Active jobs"], federation["Sites offline"]) == (1, 7, 0)
+    assert federation["Alerts"] == "No data", "the rules did not run then"
+
+
+@pytest.mark.parametrize(
+    ("name", "training", "held_out"),
+    [
+        ("dp-sgd", (3, "see fedward plan"), NO_NOISE),
+        ("multiplier", ("unknown", "depends on each site's number of patients"), NO_NOISE),
+        ("weak", (50, "ε or δ is too large for a guarantee"), NO_NOISE),
+        ("noisy-scores", NO_NOISE, (2, "see fedward plan")),
+        (
+            "foreign",
+            (3, FOREIGN),
+            ("not bounded", FOREIGN),
+        ),
+        ("head", (pytest.approx(gaussian_epsilon(math.sqrt(2) / 2, 1e-5)), "see fedward plan"), NO_NOISE),
+        ("shared", (pytest.approx(3), "only while few sites collude"), (1, "see fedward plan")),
+    ],
+)
+def test_each_kind_of_privacy_shows_its_epsilon_without_an_aggregator(history, name, training, held_out):
+    rows = history.open("job", "long ended", job_namespace="private", job_name=name)[
+        "Planned privacy loss of a patient"
+    ]
+    shown = {row["Patients"]: (row["ε"], row["Caveat"]) for row in rows}
+    assert shown == {"training": training, "validation and test": held_out}
+
+
+def test_a_job_does_not_show_the_results_of_an_earlier_one_of_its_name(history):
+    first, second = (
+        history.open("job", f"{each} of its name", job_namespace="research", job_name="again")
+        for each in ("first", "second")
+    )
+    assert first[WHOLE_DATA_SETS]["north"] == 4.5
+    assert all(second[title] in NO_DATA for title in (WHOLE_DATA_SETS, "Latest score", "Best score", "Worst site"))
+
+
+def test_a_budget_is_shown_before_anything_is_spent(history):
+    site = history.open("site", "queued")
+    assert site["Privacy budget left"] == 1
+    assert set(site["Privacy loss (ε)"].values()) == {0}
+    assert (site["Budget spent"]["north brats, update"], site["Budget spent"]["north open, update"]) == (0, "no budget")
+
+
+@pytest.mark.parametrize("moment", ["training", "restarted", "long ended"])
+def test_a_site_shows_its_ledger_also_after_a_restart(history, moment):
+    site = history.open("site", moment)
+    assert history.spent == pytest.approx(gaussian_epsilon(0.8, 1e-8)), "at the budget's δ"
+    assert site["Privacy loss (ε)"] == {
+        "north brats, update": pytest.approx(history.spent),
+        "north brats, patient": "not bounded",
+        **{f"north {each}, update": "not bounded" for each in ("scans", "follow-up", "open")},
+        "north scans, patient": 3,
+        "north follow-up, patient": 3,
+        "north open, patient": "not bounded",
+    }
+    limited = {name: share for name, share in site["Budget spent"].items() if share != "no budget"}
+    shares = {"north brats, update": history.spent / 5, "north scans, patient": 0.75, "north follow-up, patient": 0.75}
+    assert limited == pytest.approx(shares)
+    assert site["Privacy budget left"] == pytest.approx(1 - history.spent / 5)
+
+
+def test_without_the_gateway_nothing_spent_is_shown_as_zero(history):
+    site = history.open("site", "only operators")
+    assert site["Privacy budget left"] == site["Privacy loss (ε)"] == site["Updates sent"] == "No data"
+
+
+@pytest.mark.parametrize("moment", ["queued", "training", "only operators", "restarted", "long ended"])
+def test_the_alert_for_a_budget_does_not_resolve_by_a_restart(history, moment):
+    (rule,) = (each for each in RULES if each["alert"] == "FedwardBudgetNearlySpent")
+    firing = [dict(each.labels) for each in history.prometheus.query(rule["expr"], history.moments[moment])]
+    assert firing == ([] if moment == "queued" else [{"site": "north", "dataset": "brats", "unit": "update"}])
+
+
+def test_gpus_are_shown_while_a_trainer_is_connected(history):
+    site = history.open("site", "ended")
+    assert set(site["GPU utilisation"]["research/brain"]) == {0.75}
+    assert set(site["Waiting for data"]["research/brain"]) == {0.25}
+    memory = {name: set(values) for name, values in site["GPU memory"].items()}
+    assert memory == {"research/brain used": {6}, "research/brain size": {8}}
+    assert set(history.open("job", "ended", **BRAIN)["GPU utilisation"]["north"]) == {0.75}

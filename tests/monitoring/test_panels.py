@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from tests.monitoring.prometheus import CHARTS
+from tests.monitoring.prometheus import CHARTS, read_dashboard
 
 
 @pytest.mark.parametrize("path", sorted(CHARTS.glob("*/dashboards/*.json")), ids=lambda path: path.stem)
@@ -17,3 +17,12 @@ def test_states_have_their_colours_and_a_single_bar_has_its_name(path):
         if panel["type"] == "bargauge":
             labels = re.findall(r"\{\{(\w+)\}\}", panel["targets"][0]["legendFormat"])
             assert re.findall(r"__field\.labels\.(\w+)", defaults["displayName"]) == labels
+
+
+@pytest.mark.parametrize("name", ["federation", "job", "site"])
+def test_links_pass_no_variables_and_no_panel_covers_another(name):
+    dashboard = read_dashboard(name)
+    assert not any(link["includeVars"] for link in dashboard["links"]), "All is no namespace of a job"
+    boxes = [panel["gridPos"] for panel in dashboard["panels"]]
+    cells = [(box["x"] + x, box["y"] + y) for box in boxes for x in range(box["w"]) for y in range(box["h"])]
+    assert len(cells) == len(set(cells))

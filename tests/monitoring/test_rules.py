@@ -18,6 +18,7 @@ RULES = [
     for path in sorted(CHARTS.glob("*/rules/*.yaml"))
     for group in yaml.safe_load(path.read_text())["groups"]
     for rule in group["rules"]
+    if "alert" in rule
 ]
 
 

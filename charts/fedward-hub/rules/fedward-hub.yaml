@@ -230,3 +230,7 @@ groups:
       summary: The aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} exports no metrics
       description: The job is active, but Prometheus does not scrape its aggregator.
       runbook_url: docs/alerts.md#fedwardaggregatormissing
+
+  # Without it, the dashboard could not tell "no alert" from "no rules".
+  - record: fedward:hub_rules:loaded
+    expr: vector(1)

@@ -68,7 +68,14 @@ groups:
       runbook_url: docs/alerts.md#fedwardgatewayrefusalsrising
 
   - alert: FedwardBudgetNearlySpent
-    expr: fedward_gateway_spent_epsilon / fedward_gateway_budget_epsilon > 0.9
+    # The last values bridge a restart. After an update without a guarantee, a budget lets none leave.
+    expr: |-
+      clamp_max(
+        (1e9 * (max by (site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)
+          or max by (site, dataset, unit) (last_over_time(fedward_gateway_spent_epsilon[15m])))
+        / (max by (site, dataset, unit) (fedward_operator_policy_budget_epsilon)
+          or max by (site, dataset, unit) (fedward_gateway_budget_epsilon)),
+      1) > 0.9
     labels: {severity: warning}
     annotations:
       summary: The privacy budget of {{ $labels.dataset }} is almost spent
