@@ -27,7 +27,6 @@ nav:
   - Results:
       - Evaluation: evaluation.md
       - Reports: reports.md
-      - TensorBoard and MLflow: tracking.md
       - Models at the hospital: models.md
       - Predict: predict.md
   - Administrators:

@@ -15,6 +15,7 @@ from fedward_protocol.scores.estimates.intervals import Estimate
 
 _MAX_COLOURED_SITES = 8
 """More sites are drawn as faint lines around the mean."""
+_MAX_CURVES_WITH_INTERVALS = 3
 _PLOT_WIDTH, _PLOT_HEIGHT = 640, 240
 
 
@@ -26,6 +27,8 @@ class Line:
     path: str
     last: float
     colour: int
+    intervals: str = ""
+    """The path of the bars at its points."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,11 +137,16 @@ def roc_lines(result: Result, split: SplitScores) -> list[Line]:
 
 
 def calibration_lines(result: Result, split: SplitScores) -> list[Line]:
-    """Draw each class's calibration in a square of 100, in the colour of its ROC curve."""
+    """Draw each class's calibration in a square of 100, in the colour of its ROC curve; a few also with intervals."""
     colours = {line.name: line.colour for line in roc_lines(result, split)}
+    curves = [curve for curve in result.calibration if curve.split == split.split]
     lines = []
-    for curve in result.calibration:
-        if curve.split == split.split:
-            points = (f"{100 * predicted:.1f} {100 * (1 - observed):.1f}" for predicted, observed, _ in curve.points)
-            lines.append(Line(curve.label, f"M{'L'.join(points)}", math.nan, colours.get(curve.label, -1)))
+    for curve in curves:
+        points = (f"{100 * predicted:.1f} {100 * (1 - observed):.1f}" for predicted, observed, _ in curve.points)
+        details = curve.details if len(curves) <= _MAX_CURVES_WITH_INTERVALS else ()
+        intervals = "".join(
+            f"M{100 * predicted:.1f} {100 * (1 - low):.1f}V{100 * (1 - high):.1f}"
+            for (predicted, _, _), (low, high, _, _) in zip(curve.points, details, strict=False)
+        )
+        lines.append(Line(curve.label, f"M{'L'.join(points)}", math.nan, colours.get(curve.label, -1), intervals))
     return sorted(lines, key=lambda line: line.colour)

@@ -12,6 +12,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits
+from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.weaknesses import weaknesses
@@ -42,12 +43,6 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
     settings = read_settings(out)
     wanted = _METHOD + _BUILT_IN_METHOD if result.is_built_in else _METHOD
     filters = data.filters(records)
-    sites = [
-        [site.name, "external test", UNKNOWN, UNKNOWN]
-        if site.is_external
-        else [site.name, "training", str(site.training_cases or "unknown"), str(site.validation_cases or "unknown")]
-        for site in result.sites
-    ]
     privacy = [
         [
             site.name,
@@ -62,11 +57,10 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         result=result,
         board=board,
         subgroups=list(subgroup_sections(result)),
-        sites=Table(["site", "role", "training cases", "validation cases"], sites),
+        study=study_section(result, board, settings),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
-        ethics=settings.get("study.ethics"),
         has_local_tensors="model.local" in settings,
         limits=[*weaknesses(board, result), *cautions(board), *limits(board, result)],
         warnings=read_warnings(out),

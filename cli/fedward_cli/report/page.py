@@ -10,11 +10,12 @@ from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
-from fedward_cli.report.model_card import write_model_card
+from fedward_cli.report.model_card import read_settings, write_model_card
 from fedward_cli.report.own_models import own_models
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import cautions, limits, scoreboard
 from fedward_cli.report.spreadsheets import write_tables
+from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.results import (
@@ -65,6 +66,7 @@ def write_report(out: Path) -> Path:
         limits=list(limits(board, result)),
         charts=charts,
         subgroups=list(subgroup_sections(result)),
+        study=study_section(result, board, read_settings(out)),
         plots=_plots(metric, result, records) if result.rounds_planned else [],
         baselines=baselines,
         arms=data.compare(result, baselines, metric),

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
-from fedward_cli.report import guarantees, wording
+from fedward_cli.report import between_sites, classifier, guarantees, wording
 from fedward_cli.report.table import escape_markdown
 
 
@@ -24,4 +24,6 @@ def render(template: str, **values: object) -> str:
     environment.filters["md"] = escape_markdown
     environment.globals["wording"] = wording
     environment.globals["guarantees"] = guarantees
+    environment.globals["classifier"] = classifier
+    environment.globals["between_sites"] = between_sites
     return environment.get_template(template).render(**values)

@@ -9,8 +9,10 @@ from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
+from fedward_cli.results.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.results.metrics import OF_SITES, split_name
-from fedward_protocol.plan.evaluation import AUC, name_of_mean
+from fedward_cli.results.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
+from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
 from fedward_protocol.scores.region_metrics import EXCESS, OWN_GAIN
@@ -19,6 +21,7 @@ ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
 _MOST_SITE_COLUMNS = 4
 _FEW_PATIENTS = 50
+_CALIBRATION = (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE)
 
 
 class SplitScores:
@@ -27,6 +30,7 @@ class SplitScores:
     Attributes:
         metrics: their names as sites report them, the most relevant first.
         main: metric and label that select the model, or else the most relevant metric.
+        matrices: a classifier's confusion matrices, by site and label.
     """
 
     def __init__(self, split: Split, scores: list[Score], result: Result) -> None:
@@ -35,10 +39,11 @@ class SplitScores:
         self._result = result
         self._scores = {(each.site, each.metric, each.label): each for each in scores if each.statistic != "gain"}
         self._gains = [each for each in scores if each.statistic == "gain"]
+        self.matrices = {(site, label): each for (_, site, label), each in confusions(scores).items()}
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
-        shown = reported.difference((*EXCESS, OWN_GAIN) if result.segmentation else ())
+        shown = reported.difference((*EXCESS, OWN_GAIN) if result.segmentation else _CALIBRATION if result.roc else ())
         self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
@@ -90,7 +95,8 @@ class SplitScores:
 
     def by_site(self) -> Table:
         """Return a row for each of `sites`, with the most relevant metrics."""
-        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in self.metrics)]))[:_MOST_COLUMNS]
+        of_sites = [metric for metric in self.metrics if any(self.get(site, metric) for site in self.sites)]
+        columns = list(dict.fromkeys([self.main, *((metric, "") for metric in of_sites)]))[:_MOST_COLUMNS]
         rows = []
         for site in self.sites:
             scores = [self.get(site, *column) for column in columns]
@@ -100,7 +106,8 @@ class SplitScores:
 
     def by_label(self, *, with_sites: bool = False) -> Table:
         """Return a row for each region or class; `with_sites` adds each of a few sites, or the worst of many."""
-        metrics = by_relevance({metric for _, metric, label in self._scores if label})
+        in_other_tables = (*_CALIBRATION, *PREDICTIVE_VALUES, *(POOLED + name for name in PREDICTIVE_VALUES))
+        metrics = by_relevance({metric for _, metric, label in self._scores if label}.difference(in_other_tables))
         first = metrics[0] if metrics else "dice"
         is_classifier = "sensitivity" in metrics
         header = ["class", "positives"] if is_classifier else ["label", "scored on"]
@@ -197,7 +204,7 @@ def scoreboard(result: Result) -> list[SplitScores]:
 
 
 def cautions(board: list[SplitScores]) -> Iterator[str]:
-    """Yield what a reader must know to quote the AUCs."""
+    """Yield what a reader must know to quote the figures of a classifier."""
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
         yield (
@@ -205,8 +212,20 @@ def cautions(board: list[SplitScores]) -> Iterator[str]:
             "To get that, let the program submit scores and labels."
         )
     for score in overall:
-        if error := round(score.binning_error or 0, 3):
+        if score.metric == AUC and (error := round(score.binning_error or 0, 3)):
             yield f"Sites release scores in groups, so the pooled AUC ({score.split}) can be off by about {error}."
+    sides = [side for split in board for matrix in split.matrices.values() for side in matrix.sides]
+    if any(side.error_bound == UNBOUNDED for side in sides):
+        yield (
+            f"Figures with {wording.APPROXIMATELY} were estimated from groups of scores by an earlier release, which "
+            "stored no bound; errors of 0.14 occur with minCases 10. Fetch a cluster's job again to get the bounds."
+        )
+    elif splits := dict.fromkeys(side.split for side in sides if side.error_bound):
+        yield (
+            f"Figures with {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from groups of scores, because "
+            "the sites have not counted at the threshold. Their intervals leave out this error; tables/scores.csv has "
+            "the bound of each."
+        )
 
 
 def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
@@ -222,6 +241,9 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield "There is no result from a site outside the training (evaluation.externalSites)."
     if any(score.has_noise for score in overall):
         yield "Scores and their numbers of patients have noise, which the intervals include. Each patient counts once."
+    lacking = [split.split for split in board if not split.get("", ACCURACY)]
+    if result.classification and lacking and not any(score.has_noise for score in overall):
+        yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
     if any(score.low is None for score in overall):
         yield "A score has no interval if a site released only its mean, or its patients are under 3 or all alike."
     if any(score.low is not None for score in overall):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import zip_longest
 from pathlib import Path
 
 from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
@@ -21,13 +22,19 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value"), _rounds(records))
     _write_subgroups(folder / "subgroups.csv", result)
     if result.roc:
-        points = ((curve.split, curve.label, *point) for curve in result.roc for point in curve.points)
-        write_csv(folder / "roc.csv", ("split", "label", "threshold", "sensitivity", "specificity"), points)
+        points = ((each.split, each.label, *point, each.error_bound) for each in result.roc for point in each.points)
+        header = ("split", "label", "threshold", "sensitivity", "specificity", "error_bound")
+        write_csv(folder / "roc.csv", header, points)
     else:
         (folder / "roc.csv").unlink(missing_ok=True)
     if result.calibration:
-        groups = ((curve.split, curve.label, *point) for curve in result.calibration for point in curve.points)
-        write_csv(folder / "calibration.csv", ("split", "label", "probability", "share_positive", "cases"), groups)
+        groups = (
+            (curve.split, curve.label, *point, *details)
+            for curve in result.calibration
+            for point, details in zip_longest(curve.points, curve.details[: len(curve.points)], fillvalue=(None,) * 4)
+        )
+        columns = ("split", "label", "probability", "share_positive", "cases", "low", "high", "below", "error_bound")
+        write_csv(folder / "calibration.csv", columns, groups)
     else:
         (folder / "calibration.csv").unlink(missing_ok=True)
 

@@ -1,10 +1,11 @@
-"""Point out a segmentation model that is poor, and what to try next."""
+"""Point out a model that is poor, and what to try next."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from fedward_autoconfig.draft import show_names
+from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number
 from fedward_cli.results import Result
@@ -23,9 +24,7 @@ _NOTABLE_SHARE = 0.25
 
 def weaknesses(board: list[SplitScores], result: Result) -> Iterator[str]:
     """Yield each weakness once, from the first split that shows it. Withheld scores show none."""
-    if not result.segmentation:
-        return
-    for check in (_unlearnt, _too_large, _too_many_pieces):
+    for check in (_unlearnt, _too_large, _too_many_pieces) if result.segmentation else (recognises_hospitals,):
         if sentence := next(filter(None, map(check, board)), ""):
             yield sentence
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import math
 from datetime import timedelta
 
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_cli.results import Result, Score, Split
+from fedward_cli.results.derived import WITHIN_SITES
 from fedward_cli.results.metrics import OF_SITES, split_name
+from fedward_cli.results.scores import UNBOUNDED
 from fedward_protocol.scores.known_metrics import digits_of, known_metric
+
+APPROXIMATELY = "≈"
 
 
 def title(metric: str) -> str:
@@ -35,31 +40,40 @@ def decisions(result: Result) -> list[str]:
     targets = result.classification.targets if result.classification else ()
     for target in targets:
         if len(target.classes) != 2:
-            sentence = f"{target.name}: the most probable of {', '.join(target.classes)} is predicted."
-            if len(targets) > 1:  # the sites then score each class as a question of its own
-                sentence += " Sensitivity and specificity of a class are instead those of a probability above 0.5."
-            sentences.append(sentence)
+            sentences.append(f"{target.name}: the most probable of {', '.join(target.classes)} is predicted.")
             continue
         negative, positive = target.classes
         rule = "0.5, because the validation gave no threshold"
         if target.threshold is not None and target.is_threshold_given:
             rule = f"{target.threshold:.3g}, the threshold that was fixed before this job"
         elif target.threshold is not None:
-            rule = f"{target.threshold:.3g}, the threshold with the best sum of both on the validation cases"
+            rule = f"{target.threshold:.3g}, the threshold with the best sum of sensitivity and specificity"
+            rule += " on the validation cases"
         sentences.append(
-            f"{target.name}: {positive} is positive, {negative} negative. Sensitivity and specificity are those of a "
-            f"probability from {rule}."
+            f"{target.name}: {positive} is positive, {negative} negative. A case is called {positive} from a "
+            f"probability of {rule}."
         )
     return sentences
 
 
 def figure(score: Score | None) -> str:
-    """Return a value with its interval: 0.892 (0.880 to 0.903)."""
+    """Return a value with its interval, 0.892 (0.880 to 0.903), and a mark if it is approximate."""
     if score is None:
         return UNKNOWN
+    value = f"{APPROXIMATELY if score.error_bound else ''}{number(score.value, score)}"
     if score.low is None or score.high is None:
-        return number(score.value, score)
-    return f"{number(score.value, score)} ({number(score.low, score)} to {number(score.high, score)})"
+        return value
+    return f"{value} ({number(score.low, score)} to {number(score.high, score)})"
+
+
+def bound(error: float) -> str:
+    """Round an error bound upwards."""
+    return f"{math.ceil(round(1000 * error, 6)) / 1000:.3f}"
+
+
+def sentence(text: str) -> str:
+    """Return a message with a capital and a full stop."""
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}." if text else ""
 
 
 def number(value: float, score: Score) -> str:
@@ -84,7 +98,17 @@ def size(score: Score) -> str:
 
 
 def basis(score: Score) -> str:
-    """Return how a score of all sites was formed."""
+    """Return how a score of all sites was formed, and how exact it is."""
+    if score.error_bound == UNBOUNDED:
+        return f"{_formation(score)}; off by an unknown amount"
+    return _formation(score) + (f"; off by at most {bound(score.error_bound)}" if score.error_bound else "")
+
+
+def _formation(score: Score) -> str:
+    if score.statistic == "within sites":
+        return f"pairs from the same site, {size(score)}{', with noise' if score.has_noise else ''}"
+    if score.statistic == "mean of classes" and score.metric == WITHIN_SITES:
+        return f"pairs from the same site, mean of the classes{', with noise' if score.has_noise else ''}"
     if score.has_noise:
         averaged = ["mean of the classes"] if score.statistic == "mean of classes" else []
         counted = [size(score)] if score.patients else []

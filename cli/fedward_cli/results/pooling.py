@@ -3,18 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, astuple, dataclass, field, replace
-from statistics import fmean
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from fedward_cli.results.confusion import POOLED, SENSITIVITY, SPECIFICITY
+from fedward_cli.results.derived import mean_of_classes, with_derived
 from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
 from fedward_cli.results.records import LARGEST
-from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score, Split
-from fedward_protocol.plan.evaluation import AUC, name_of_mean
-from fedward_protocol.scores.estimates import noisy, roc
+from fedward_cli.results.result import Classification
+from fedward_cli.results.scores import (
+    CALIBRATION_INTERCEPT,
+    CALIBRATION_SLOPE,
+    CalibrationCurve,
+    Heterogeneity,
+    RocCurve,
+    Score,
+    Split,
+)
+from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
+from fedward_protocol.scores.estimates import heterogeneity, noisy, roc
+from fedward_protocol.scores.estimates.calibration import calibration_coefficient
 from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_interval
-from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve
+from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve, curve_error, decision_errors
 from fedward_protocol.scores.known_metrics import known_metric
 from fedward_protocol.scores.overall import mean_of_sites
 from fedward_protocol.scores.summaries import Summaries
@@ -27,24 +38,24 @@ class SiteEvaluation:
     metrics: Metrics
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
-    thresholds: Mapping[str, float] = field(default_factory=dict)
-
-    def at(self, thresholds: Mapping[str, float]) -> SiteEvaluation:
-        """Return this with sensitivity and specificity at the thresholds of some classes."""
-        histograms = {
-            name: at_threshold(each, thresholds[name]) if name in thresholds else each
-            for name, each in self.summaries.histograms.items()
-        }
-        return replace(self, summaries=replace(self.summaries, histograms=histograms), thresholds=thresholds)
 
 
 class Pool:
-    """The evaluations of one split, by site. `regions` are those of the built-in task."""
+    """The evaluations of one split, by site. `regions` and `classification` are those of a built-in task."""
 
-    def __init__(self, split: Split, sites: Mapping[str, SiteEvaluation], regions: Sequence[str] = ()) -> None:
+    def __init__(
+        self,
+        split: Split,
+        sites: Mapping[str, SiteEvaluation],
+        regions: Sequence[str] = (),
+        classification: Classification | None = None,
+    ) -> None:
         self._split = split
         self._sites = sites
         self._regions = regions
+        self._task = classification
+        self._thresholds = classification.thresholds() if classification else {}
+        self._beside_other_targets = classification.classes_beside_other_targets() if classification else []
         self._classes = roc.per_class(site.summaries.histograms for site in sites.values())
         self._noisy = noisy.pooled(site.summaries.noisy for site in sites.values())
         self._reported = {name for site in sites.values() for name in site.metrics}
@@ -54,7 +65,21 @@ class Pool:
         found = self._scores("", list(self._sites.values()))
         for name, site in self._sites.items():
             found += self._scores(name, [site])
-        return found
+        return [*with_derived(found, self._task), *self._calibration_scores()]
+
+    def heterogeneity(self) -> list[Heterogeneity]:
+        """Return how much each class's AUC, and each mean, differs between the sites."""
+        found = {(AUC, self._label(name)): heterogeneity.of_aucs(each) for name, each in self._classes.items()}
+        for name in sorted(self._reported - {AUC, ACCURACY} if self._task else self._reported):
+            parts = [part for part in self._sites.values() if name in part.metrics and part.metrics[name].count]
+            moments = [part.summaries.moments.get(name, Moments()) for part in parts]
+            if all(map(_is_usable, moments)):
+                found.setdefault(split_name(name, self._regions), heterogeneity.of_means(moments))
+        return [
+            Heterogeneity(split=self._split, metric=metric, label=label, i_squared=each.i_squared, **asdict(each))
+            for (metric, label), each in found.items()
+            if each and each.q <= LARGEST
+        ]
 
     def curves(self) -> list[RocCurve]:
         """Return the pooled ROC curve of each class that has one."""
@@ -65,6 +90,7 @@ class Pool:
                 split=self._split,
                 label=self._label(name),
                 points=tuple((each.threshold, each.sensitivity, each.specificity) for each in points),
+                error_bound=None if self._noisy else curve_error(self._classes[name], [p.threshold for p in points]),
             )
             for name, points in curves.items()
             if points
@@ -73,10 +99,24 @@ class Pool:
     def calibration(self) -> list[CalibrationCurve]:
         """Return the pooled calibration curve of each class that has enough cases."""
         return [
-            CalibrationCurve(split=self._split, label=self._label(name), points=tuple(map(astuple, points)))
+            CalibrationCurve(
+                split=self._split,
+                label=self._label(name),
+                points=tuple((each.predicted, each.observed, each.cases) for each in points),
+                details=tuple((each.low, each.high, each.below, each.error_bound) for each in points),
+            )
             for name, histograms in self._classes.items()
             if (points := calibration_curve(histograms))
         ]
+
+    def _calibration_scores(self) -> Iterator[Score]:
+        for name, histograms in self._classes.items():
+            cases = sum(each.positive.cases + each.negative.cases for each in histograms)
+            for metric in (CALIBRATION_INTERCEPT, CALIBRATION_SLOPE):
+                found = calibration_coefficient(histograms, is_slope=metric == CALIBRATION_SLOPE)
+                if found and metric not in self._reported:
+                    fields = {"cases": cases, "binning_error": found.binning_error, **asdict(found.estimate)}
+                    yield self._score("", metric, self._label(name), statistic="pooled", **fields)
 
     def _scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:
         if self._noisy:
@@ -84,9 +124,17 @@ class Pool:
         found = list(self._classification(site, parts))
         names = {name for part in parts for name, mean in part.metrics.items() if mean.count}
         names -= {score.metric for score in found}
+        if not all(self._has_counted_at_thresholds(part) for part in parts if ACCURACY in part.metrics):
+            names.discard(ACCURACY)
         found += [self._mean(site, name, parts) for name in sorted(names)]
         gained = {name for part in parts for name, moments in part.summaries.gains.items() if _is_usable(moments)}
+        if self._thresholds:
+            gained.discard(ACCURACY)  # sites of version 0.3 compare it at 0.5
         return found + [self._gain(site, name, parts) for name in sorted(gained)]
+
+    def _has_counted_at_thresholds(self, part: SiteEvaluation) -> bool:
+        histograms = part.summaries.histograms
+        return all(histograms.get(name, Histogram()).threshold == each for name, each in self._thresholds.items())
 
     def _noisy_scores(self, site: str, parts: Sequence[SiteEvaluation]) -> list[Score]:
         summary = noisy.pooled(part.summaries.noisy for part in parts)
@@ -100,9 +148,12 @@ class Pool:
             if auc := noisy.auc_score(sums):
                 error = noisy.binning_error(sums)
                 of_classes.append(scored(AUC, self._label(name), auc, statistic="pooled", binning_error=error))
-            if (threshold := parts[0].thresholds.get(name)) is not None:
-                shares = noisy.decision_scores(sums, threshold).items()
-                of_classes += [scored(metric, self._label(name), share, statistic="pooled") for metric, share in shares]
+            if (threshold := self._thresholds.get(name)) is not None:
+                errors = noisy.interpolation_errors(sums, threshold)
+                of_classes += [
+                    scored(metric, self._label(name), share, statistic="pooled", error_bound=errors.get(metric) or None)
+                    for metric, share in noisy.decision_scores(sums, threshold).items()
+                ]
         means = {name: mean for name, sums in summary.means.items() if (mean := noisy.mean_score(sums))}
         found = [scored(*split_name(name, self._regions), mean) for name, mean in means.items()]
         return [*self._with_means_of_classes(of_classes), *found]
@@ -133,7 +184,8 @@ class Pool:
     def _classification(self, site: str, parts: Sequence[SiteEvaluation]) -> Iterator[Score]:
         of_classes: list[Score] = []
         for name, histograms in roc.per_class(part.summaries.histograms for part in parts).items():
-            of_classes += self._of_class(site, self._label(name), histograms)
+            of_classes += self._auc(site, name, histograms)
+            of_classes += self._decisions(site, name, histograms)
         return self._with_means_of_classes(of_classes)
 
     def _with_means_of_classes(self, of_classes: Sequence[Score]) -> Iterator[Score]:
@@ -142,26 +194,37 @@ class Pool:
             by_metric.setdefault(score.metric, []).append(score)
         for scores in by_metric.values():
             if self._has_several_classes:
-                yield _mean_of_classes(scores)
+                yield mean_of_classes(scores)
             yield from scores
 
-    def _of_class(self, site: str, label: str, histograms: Sequence[Histogram]) -> Iterator[Score]:
-        positives = [each.positive for each in histograms]
-        negatives = [each.negative for each in histograms]
+    def _auc(self, site: str, name: str, histograms: Sequence[Histogram]) -> Iterator[Score]:
         if auc := roc.auc_interval(histograms):
             # No number of patients: one can have positive and negative cases.
-            cases = sum(group.cases for group in positives + negatives)
-            error = roc.binning_error(histograms)
-            yield self._score(site, AUC, label, statistic="pooled", cases=cases, binning_error=error, **asdict(auc))
-        for name, groups in (("sensitivity", positives), ("specificity", negatives)):
+            cases = sum(each.positive.cases + each.negative.cases for each in histograms)
+            fields = {"cases": cases, "binning_error": roc.binning_error(histograms), **asdict(auc)}
+            yield self._score(site, AUC, self._label(name), statistic="pooled", **fields)
+
+    def _decisions(self, site: str, name: str, histograms: Sequence[Histogram]) -> Iterator[Score]:
+        """Yield sensitivity and specificity by the delivered rule; none if a site has counted by another."""
+        released = [each for each in histograms if each != Histogram()]
+        if name in self._beside_other_targets and not all(each.is_most_probable for each in released):
+            return
+        errors = (0, 0)
+        if (threshold := self._thresholds.get(name)) is not None:
+            errors = decision_errors(released, threshold)
+            released = [at_threshold(each, threshold) for each in released]
+        sides = ([each.positive for each in released], [each.negative for each in released])
+        for metric, groups, error in zip((SENSITIVITY, SPECIFICITY), sides, errors, strict=True):
             if share := roc.share_correct(groups):
+                cases = sum(group.cases for group in groups)
                 yield self._score(
                     site,
-                    f"pooled_{name}" if name in self._reported else name,  # the program's may use another threshold
-                    label,
+                    POOLED + metric if metric in self._reported else metric,
+                    self._label(name),
                     statistic="pooled",
                     patients=sum(group.patients for group in groups),
-                    cases=sum(group.cases for group in groups),
+                    cases=cases,
+                    error_bound=error / cases or None,
                     **asdict(share),
                 )
 
@@ -192,15 +255,3 @@ def _limits(metric: str, moments: Moments) -> tuple[float, float]:
 
 def _estimated(moments: Moments, limits: tuple[float, float]) -> dict[str, Any]:
     return asdict(mean_interval(moments, limits)) | {"patients": moments.patients, "cases": moments.cases}
-
-
-def _mean_of_classes(scores: Sequence[Score]) -> Score:
-    """Average values and limits. Such an interval holds however the classes are correlated, which is unknown."""
-    fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
-    fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
-    if scores[0].has_noise and scores[0].metric == AUC:
-        fields |= {"cases": None, "patients": max(score.patients or 0 for score in scores)}
-    for name in ("value", "low", "high", "binning_error"):
-        values = [getattr(score, name) for score in scores]
-        fields[name] = None if None in values else fmean(values)
-    return scores[0].model_copy(update=fields)

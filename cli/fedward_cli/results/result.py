@@ -8,6 +8,7 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from fedward_cli.errors import InputError
+from fedward_cli.results.derived import of_earlier_release
 from fedward_cli.results.metrics import Metrics, split_name
 from fedward_cli.results.records import (
     RESULT,
@@ -21,7 +22,7 @@ from fedward_cli.results.records import (
     Value,
     parse,
 )
-from fedward_cli.results.scores import CalibrationCurve, RocCurve, Score, SubgroupScore
+from fedward_cli.results.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
@@ -131,6 +132,18 @@ class Classification(Record):
     labels: dict[str, str] = {}
     """By the `label` of a score, the class as the job spells it."""
 
+    def thresholds(self) -> dict[str, float]:
+        """Return the thresholds by the key of the positive class."""
+        return {key: target.threshold for key, target in self._scored() if target.threshold is not None}
+
+    def classes_beside_other_targets(self) -> list[str]:
+        """Return the keys of the classes that sites of version 0.3 count above 0.5, not as the most probable."""
+        return [key for key, target in self._scored() if len(target.classes) > 2 and len(self.targets) > 1]
+
+    def _scored(self) -> list[tuple[str, ClassifiedTarget]]:
+        targets = [each for each in self.targets for _ in range(1 if len(each.classes) == 2 else len(each.classes))]
+        return list(zip(self.labels, targets, strict=False))
+
 
 class Result(Record):
     """`result.json`."""
@@ -169,6 +182,9 @@ class Result(Record):
     problems: tuple[Problem, ...] = ()
     scores: tuple[Score, ...] = ()
     """The scores of the delivered model, once the run has ended; see `scores_of`."""
+    has_derived_scores: bool = False
+    """Whether `scores` follow one decision rule and include the figures that follow from them, as since version 0.4."""
+    heterogeneity: tuple[Heterogeneity, ...] = ()
     roc: tuple[RocCurve, ...] = ()
     calibration: tuple[CalibrationCurve, ...] = ()
     subgroups: tuple[SubgroupScore, ...] = ()
@@ -226,6 +242,6 @@ def scores_of(result: Result) -> tuple[Score, ...]:
     from fedward_cli.results.pooling import Pool, SiteEvaluation  # slow: imports numpy
 
     if result.scores:
-        return result.scores
+        return result.scores if result.has_derived_scores else of_earlier_release(result)
     sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
-    return tuple(Pool("validation", sites, result.regions).scores())
+    return tuple(Pool("validation", sites, result.regions, result.classification).scores())

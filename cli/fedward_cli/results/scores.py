@@ -12,6 +12,11 @@ SPLITS: tuple[Split, ...] = ("test", "external", "validation")
 
 Statistic = Literal["mean", "pooled", "mean of classes", "mean of sites", "gain", "within sites"]
 
+CALIBRATION_INTERCEPT, CALIBRATION_SLOPE = "calibration_intercept", "calibration_slope"
+
+UNBOUNDED = 1.0
+"""The `error_bound` of a share of which only its range is certain."""
+
 
 class Score(Record):
     """One figure with its 95 % interval. What is unknown is None."""
@@ -30,9 +35,11 @@ class Score(Record):
     patients: Count | None = None
     cases: Count | None = None
     binning_error: Amount | None = None
-    """How far a pooled AUC may be from that of the exact scores."""
+    """An estimate of how far a pooled AUC, or a coefficient of calibration, may be from that of the exact scores."""
     has_noise: bool = False
     """The sites added noise, also to `patients`. The interval includes it."""
+    error_bound: Amount | None = None
+    """How far at most a share is from the exact count, if the sites have not counted at its threshold."""
 
 
 class SubgroupScore(Score):
@@ -50,6 +57,8 @@ class RocCurve(Record):
     label: str = ""
     points: tuple[tuple[Amount, Amount, Amount], ...]
     """Threshold, sensitivity and specificity."""
+    error_bound: Amount | None = None
+    """How far merged cells can have moved a point; None if that is unknown."""
 
 
 class CalibrationCurve(Record):
@@ -59,3 +68,17 @@ class CalibrationCurve(Record):
     label: str = ""
     points: tuple[tuple[Amount, Amount, Count], ...]
     """Mean probability, share of positive cases, and number of cases."""
+    details: tuple[tuple[Amount, Amount, Amount, Amount], ...] = ()
+    """Of each point: the limits of the share's interval, where the next group begins, and the share's error bound."""
+
+
+class Heterogeneity(Record):
+    """How much a score differs between the sites of a split beyond chance."""
+
+    split: Split
+    metric: str
+    label: str = ""
+    sites: Count
+    q: Amount
+    """Cochran's Q."""
+    i_squared: Amount

@@ -84,8 +84,9 @@ def _of_class(by_site: _BySite, threshold: float | None) -> _Figures:
     if auc := noisy.auc_score(total):
         yield {"metric": AUC, "binning_error": noisy.binning_error(total), **common, **_with_noise(auc)}
     if threshold is not None:
+        errors = noisy.interpolation_errors(total, threshold)
         for metric, share in noisy.decision_scores(total, threshold).items():
-            yield {"metric": metric, **common, **_with_noise(share)}
+            yield {"metric": metric, "error_bound": errors.get(metric) or None, **common, **_with_noise(share)}
 
 
 def _of_exact_class(by_site: _BySite) -> _Figures:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from importlib.metadata import version
 from math import prod
 from pathlib import Path
+from statistics import fmean
 from typing import Literal
 
 from fedward_cli.results import (
@@ -20,6 +21,7 @@ from fedward_cli.results import (
     Network,
     Problem,
     Result,
+    Score,
     SiteResult,
     write_record,
 )
@@ -36,6 +38,7 @@ from fedward_cli.tasks import TaskRecords, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
+from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.noisy import pooled
@@ -74,11 +77,12 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     task = commands.describe(plan, status.thresholds) if commands else TaskRecords()
     regions = task.segmentation.regions if task.segmentation else ()
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
-    pools = [
-        Pool(split, {name: each.at(task.thresholds) for name, each in by_name.items()}, regions)
-        for split, by_name in evaluations.items()
-    ]
     subgroups = tuple(subgroup_scores(plan, evaluations, task.thresholds))
+    pools = [Pool(split, by_name, regions, task.classification) for split, by_name in evaluations.items()]
+    scores = tuple(score for pool in pools for score in pool.scores())
+    metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
+    if task.thresholds and scores:
+        metrics = _with_delivered_accuracy(metrics, scores)
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
         for number, closed in sorted(history.closed.items())
@@ -128,9 +132,11 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
         )
         if model
         else None,
-        metrics=noisy_metrics if noisy else overall_metrics(by_site, pooled_auc),
+        metrics=metrics,
         score=noisy_metrics.get(plan.evaluation.metric) if noisy else exact_score,
-        scores=tuple(score for pool in pools for score in pool.scores()),
+        scores=scores,
+        has_derived_scores=True,
+        heterogeneity=tuple(each for pool in pools for each in pool.heterogeneity()),
         roc=tuple(curve for pool in pools for curve in pool.curves()),
         calibration=tuple(curve for pool in pools for curve in pool.calibration()),
         subgroups=subgroups,
@@ -148,6 +154,13 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             *unmeasured,
         ),
     )
+
+
+def _with_delivered_accuracy(metrics: dict[str, float], scores: Iterable[Score]) -> dict[str, float]:
+    """Replace the accuracy that the sites reported before the thresholds were chosen; remove it if it is unknown."""
+    values = [each.value for each in scores if each.site and (each.split, each.metric) == ("validation", ACCURACY)]
+    others = {name: value for name, value in metrics.items() if name != ACCURACY}
+    return others | {ACCURACY: fmean(values)} if values else others
 
 
 def _wrong_direction(plan: Plan) -> list[Problem]:

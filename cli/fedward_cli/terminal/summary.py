@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from fedward_cli.report.classifier import confusion_table
 from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
@@ -26,11 +27,11 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
         yield result.ended_early
     for site in result.sites if result.rounds_planned == 0 else ():
         means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        if not site.is_external:
+        if not (site.is_external or result.classification):  # whose accuracy may be from before its threshold
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     board = scoreboard(result)
     for split in board:
-        yield from _scores(split, in_detail=split is board[0] or split.split == "external")
+        yield from _scores(split, result, in_detail=split is board[0] or split.split == "external")
     yield from decisions(result)
     yield from cautions(board)
     yield from weaknesses(board, result)
@@ -57,13 +58,15 @@ def _files(result: Result, folder: Path) -> Iterator[str]:
         yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"
 
 
-def _scores(split: SplitScores, *, in_detail: bool) -> Iterator[str]:
+def _scores(split: SplitScores, result: Result, *, in_detail: bool) -> Iterator[str]:
     yield f"{split.split}: {split.meaning}"
     yield from _indented(split.overview())
     if split.selection:
         yield f"  {split.selection}"
     if not in_detail:
         return
+    if ("", "") in split.matrices:
+        yield from _indented(confusion_table(split, result))
     if len(split.sites) > 1:
         yield from _indented(split.by_site())
     yield from _indented(split.by_label())

@@ -108,6 +108,10 @@ def test_names_are_escaped(tmp_path):
     [
         ({"sites": (), "model": None, "network": None, "rounds_done": 0}, "0 hospitals trained one model"),
         ({"state": "Stopped", "rounds_done": 2, "finished_at": None}, "have trained one SegResNet for 2 of 6 rounds"),
+        (
+            {"ended_early": "training ended after round 6 of 9: log_loss did not improve"},
+            "(0:03:20). Training ended after round 6 of 9: log_loss did not improve. No scan left a hospital.",
+        ),
         ({"rounds_planned": 0, "rounds_done": 0}, "4 hospitals evaluated one SegResNet."),
         (
             {"state": "Failed", "failure": Problem(reason="QuorumLost", detail="2 of 4 sites are left", round=3)},

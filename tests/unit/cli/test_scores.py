@@ -6,6 +6,7 @@ import json
 import numpy as np
 import pytest
 from scipy.special import expit
+from scipy.stats import f_oneway
 from sklearn.metrics import recall_score, roc_auc_score
 from tests.unit.cli import runs
 from tests.unit.cli.test_report import Page
@@ -204,6 +205,15 @@ def test_the_duration_of_a_continued_run_is_not_given_as_that_of_all_rounds(tmp_
 def test_the_test_of_another_model_is_not_shown(tmp_path):
     result = ended(tmp_path, {"north": plain(dice=0.9)}, {"north": plain(dice=0.1)}, digest=b"\2" * 32)
     assert {score.split for score in result.scores} == {"validation"}
+
+
+def test_the_report_says_how_much_the_sites_differ(tmp_path):
+    dice = {"north": [0.7, 0.8, 0.9], "south": [0.4, 0.5, 0.6, 0.5]}
+    ended(tmp_path, {site: per_case(dice=values) for site, values in dice.items()})
+    share = 1 - 1 / f_oneway(*dice.values()).statistic
+    for text in texts(tmp_path)[1:]:
+        assert "Dice ranges from 0.500 (south) to 0.800 (north)" in text
+        assert f"beyond chance, is {100 * share:.0f} %" in text
 
 
 def test_a_site_without_sums_stays_in_the_mean(tmp_path):

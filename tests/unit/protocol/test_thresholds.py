@@ -2,10 +2,17 @@
 
 import numpy as np
 import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
 from sklearn import calibration, metrics
 
 from fedward_protocol.scores.estimates.histograms import histograms, protect
-from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve, choose_thresholds
+from fedward_protocol.scores.estimates.thresholds import (
+    at_threshold,
+    calibration_curve,
+    choose_thresholds,
+    decision_errors,
+)
 
 
 def two_sites():
@@ -60,3 +67,15 @@ def test_the_calibration_curve_is_that_of_the_pooled_cases():
     assert [point.predicted for point in points] == pytest.approx(predicted, abs=0.005)
     assert [point.observed for point in points] == pytest.approx(observed, abs=0.04)
     assert sum(point.cases for point in points) == 300
+
+
+@settings(max_examples=60, deadline=None, derandomize=True)
+@given(
+    scores=st.lists(st.floats(0, 1) | st.sampled_from([0, 0.3, 0.5, 1]), min_size=5, max_size=40),
+    threshold=st.floats(0, 1) | st.sampled_from([0, 0.3, 0.5, 1]),
+    min_cases=st.integers(1, 5),
+)
+def test_no_scores_break_the_bound_of_an_estimated_count(scores, threshold, min_cases):
+    site = protect(histograms(scores, [1] * len(scores))["1"], min_cases)
+    error, _ = decision_errors([site], threshold)
+    assert abs(at_threshold(site, threshold).positive.correct - sum(each >= threshold for each in scores)) <= error

@@ -3,7 +3,7 @@
 import pytest
 from tests.unit.server.metrics.simulated_job import SimulatedJob
 
-from fedward_protocol.plan import Data, Evaluation, Model
+from fedward_protocol.plan import Data, Evaluation, Model, Target
 from fedward_protocol.scores.estimates.histograms import histograms
 from fedward_protocol.scores.summaries import Summaries
 from fedward_server import events
@@ -55,6 +55,12 @@ def test_the_best_model_is_tested_with_its_own_local_layers_and_once_over_all_at
     asked = instruction_for(job.state, "north").evaluate
     assert (asked.test, asked.model.round, asked.contributed_round) == (True, 1, 1)
     assert instruction_for(job.state, "east").HasField("wait")
+
+
+def test_the_test_is_asked_for_at_the_delivered_thresholds():
+    target = Target(name="diagnosis", classes=("benign", "malignant"), threshold=0.3)
+    job = selected(data=Data(dataset="data", test_fraction=0.2, targets=(target,)))
+    assert instruction_for(job.state, "north").evaluate.thresholds == {"malignant": 0.3}
 
 
 def test_an_absent_external_site_delays_the_end_only_until_the_deadline():

@@ -157,14 +157,23 @@ def protect(histogram: Histogram, min_cases: int) -> Histogram:
 
 def probability_at(bins: Floats) -> Floats:
     """Return the probabilities at some bin numbers."""
-    return np.asarray(np.exp(-np.logaddexp(0, -np.sinh(bins / _BINS_PER_UNIT))))
+    return np.asarray(np.exp(-np.logaddexp(0, -logit_at(bins))))
+
+
+def logit_at(bins: Floats) -> Floats:
+    """Return the logits at some bin numbers."""
+    return np.asarray(np.sinh(bins / _BINS_PER_UNIT))
+
+
+def position_of(scores: Floats) -> Floats:
+    """Return unrounded bin numbers. They are even in asinh(logit), which still separates 0.9999 from 0.99999."""
+    with np.errstate(divide="ignore"):
+        logits = np.log(scores) - np.log1p(-scores)
+    return np.asarray(np.arcsinh(np.clip(logits, *_LOGITS)) * _BINS_PER_UNIT)
 
 
 def _bins(scores: Floats) -> NDArray[np.int64]:
-    """Bin by asinh(logit), which still separates 0.9999 from 0.99999."""
-    with np.errstate(divide="ignore"):
-        logits = np.log(scores) - np.log1p(-scores)
-    return np.asarray(np.rint(np.arcsinh(np.clip(logits, *_LOGITS)) * _BINS_PER_UNIT), np.int64)
+    return np.asarray(np.rint(position_of(scores)), np.int64)
 
 
 def _histogram(found: Predictions, most_cells: int) -> Histogram:

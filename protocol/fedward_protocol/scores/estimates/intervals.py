@@ -42,3 +42,11 @@ def wilson_interval(share: float, count: float) -> Estimate:
     low = centre - radius if share > 0 else 0.0
     high = centre + radius if share < 1 else 1.0
     return Estimate(share, low, high)
+
+
+def wilson_count(estimate: Estimate) -> float | None:
+    """Return the number of independent observations that gives this interval of Wilson; None without an interval."""
+    limit = estimate.high if estimate.value < 0.5 else estimate.low
+    if limit is None or limit == estimate.value:
+        return None
+    return Z**2 * limit * (1 - limit) / (estimate.value - limit) ** 2

@@ -158,6 +158,18 @@ def decision_scores(sums: NoisySums, threshold: float) -> dict[str, NoisyScore]:
     return found
 
 
+def interpolation_errors(sums: NoisySums, threshold: float) -> dict[str, float]:
+    """Return how far each of `decision_scores` is from those at the neighbouring thresholds, if it is between."""
+    if np.isclose(THRESHOLDS, threshold, rtol=1e-9, atol=0).any():
+        return {}
+    above = int(np.searchsorted(THRESHOLDS, threshold))
+    neighbours = [decision_scores(sums, float(each)) for each in THRESHOLDS[max(0, above - 1) : above + 1]]
+    return {
+        name: max(abs(score.estimate.value - each[name].estimate.value) for each in neighbours)
+        for name, score in decision_scores(sums, threshold).items()
+    }
+
+
 def roc_curve(sums: NoisySums) -> list[Point]:
     """Return a class's ROC curve by falling threshold: the rising curve that is closest to the noisy points."""
     if not _has_both_groups(sums):

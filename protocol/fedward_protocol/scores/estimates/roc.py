@@ -91,7 +91,7 @@ def share_correct(groups: Sequence[Group]) -> Estimate | None:
     share = sum(group.correct for group in groups) / cases
     if sum(group.patients for group in groups) < FEWEST_PATIENTS:
         return Estimate(share)
-    return wilson_interval(share, _effective_cases(groups))
+    return wilson_interval(share, effective_cases(groups))
 
 
 def roc_curve(sites: Sequence[Histogram]) -> list[Point]:
@@ -152,7 +152,7 @@ class _Side:
         self.total: Floats = np.sum(self.sites, axis=0)
         self.cases = sum(group.cases for group in groups)
         self.patients = sum(group.patients for group in groups)
-        self.effective_cases = _effective_cases(groups)
+        self.effective_cases = effective_cases(groups)
 
 
 class _Pool:
@@ -246,7 +246,7 @@ def _has_both_labels(sites: Sequence[Histogram]) -> bool:
     return any(site.positive.cells for site in sites) and any(site.negative.cells for site in sites)
 
 
-def _effective_cases(groups: Sequence[Group]) -> float:
+def effective_cases(groups: Sequence[Group]) -> float:
     """Return the number of independent cases that would be as informative."""
     return sum(group.cases for group in groups) ** 2 / sum(group.cases * group.design_effect for group in groups)
 

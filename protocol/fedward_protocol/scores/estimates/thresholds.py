@@ -6,11 +6,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 import numpy as np
-from numpy.typing import NDArray
 
-from fedward_protocol.scores.estimates.histograms import LAST_BIN, Group, Histogram, probability_at
+from fedward_protocol.scores.estimates.histograms import LAST_BIN, Group, Histogram, position_of, probability_at
+from fedward_protocol.scores.estimates.intervals import wilson_interval
 from fedward_protocol.scores.estimates.predictions import Floats
-from fedward_protocol.scores.estimates.roc import per_class, spread
+from fedward_protocol.scores.estimates.roc import effective_cases, per_class, spread
 
 _CALIBRATION_GROUPS = 10
 _FEWEST_CASES = 10
@@ -19,11 +19,22 @@ _FEWEST_CASES = 10
 
 @dataclass(frozen=True, slots=True)
 class CalibrationPoint:
-    """Cases with similar probabilities: their mean probability, and the share of them that is positive."""
+    """Cases with similar probabilities: their mean probability, and the share of them that is positive.
+
+    Attributes:
+        low: of the share's 95 % interval.
+        high: likewise.
+        below: the probability at which the next group begins.
+        error_bound: how far merged cells can have moved the share.
+    """
 
     predicted: float
     observed: float
     cases: int
+    low: float = 0.0
+    high: float = 1.0
+    below: float = 1.0
+    error_bound: float = 0.0
 
 
 def choose_thresholds(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, float]:
@@ -49,16 +60,65 @@ def choose_thresholds(sites: Iterable[Mapping[str, Histogram]]) -> dict[str, flo
 def at_threshold(histogram: Histogram, threshold: float) -> Histogram:
     """Count the right decisions again, for cases that are called positive from a probability upwards.
 
-    If a site has merged cases on both sides of the threshold into one cell, they are divided by proportion.
+    Unless the site has counted at this threshold, a cell with cases on both sides of it is divided by proportion.
+    `decision_errors` bounds the effect.
     """
-    is_above = _probabilities() >= threshold
+    if histogram.threshold == threshold:
+        return histogram
+    found, mistaken = (_cases_from(group, threshold)[0] for group in (histogram.positive, histogram.negative))
+    positive = replace(histogram.positive, correct=found)
+    negative = replace(histogram.negative, correct=histogram.negative.cases - mistaken)
+    return replace(histogram, positive=positive, negative=negative)
 
-    def counted(group: Group, is_right: NDArray[np.bool_]) -> Group:
-        return replace(group, correct=round(float(spread(group)[is_right].sum())))
 
-    return replace(
-        histogram, positive=counted(histogram.positive, is_above), negative=counted(histogram.negative, ~is_above)
-    )
+def decision_errors(sites: Sequence[Histogram], threshold: float) -> tuple[int, int]:
+    """Return by how many positive and how many negative cases the sum of `at_threshold` can be wrong, at worst."""
+
+    def error(groups: Iterable[Group]) -> int:
+        counts = [(0, 0, 0), *(_cases_from(group, threshold) for group in groups)]
+        estimate, least, most = np.sum(counts, axis=0).tolist()
+        return int(max(estimate - least, most - estimate))
+
+    estimated = [site for site in sites if site.threshold != threshold]
+    return error(site.positive for site in estimated), error(site.negative for site in estimated)
+
+
+def curve_error(sites: Sequence[Histogram], thresholds: Sequence[float]) -> float:
+    """Return how far sensitivity or specificity of the ROC curve can be off at any of some thresholds."""
+    errors = [0.0]
+    for groups in ([site.positive for site in sites], [site.negative for site in sites]):
+        least, most = _range_from(groups, position_of(np.array(thresholds)))
+        if (least < most).any():
+            from_bin = np.append(np.cumsum(np.sum([spread(group) for group in groups], axis=0)[::-1])[::-1], 0)
+            drawn = from_bin[np.searchsorted(_probabilities(), thresholds)]
+            errors.append(float(np.maximum(drawn - least, most - drawn).max() / from_bin[0]))
+    return max(errors)
+
+
+def _cases_from(group: Group, threshold: float) -> tuple[int, int, int]:
+    """Return an estimate of the cases from a probability upwards, and the least and the most that they can be."""
+    least, most = (int(each[0]) for each in _range_from([group], position_of(np.array([threshold]))))
+    estimate = round(float(spread(group)[_probabilities() >= threshold].sum()))
+    return min(max(estimate, least), most), least, most
+
+
+def _range_from(groups: Sequence[Group], positions: Floats) -> tuple[Floats, Floats]:
+    """Return the least and the most cases from each position among the bins upwards.
+
+    By Cantelli's inequality, at most the share v / (v + d²) of a cell with variance v lies d or more above its mean.
+    """
+    cells = [cell for group in groups for cell in group.cells]
+    cases = np.array([cell.cases for cell in cells], np.float64)
+    means = np.array([cell.sum / cell.cases for cell in cells])
+    variances = np.array([(cell.cases * cell.squares - cell.sum**2) / cell.cases**2 for cell in cells])
+
+    def beyond(distances: Floats) -> Floats:
+        shares = np.divide(variances, variances + distances**2, out=np.ones(distances.shape), where=distances > 0)
+        return np.asarray(np.floor(cases * shares + 1e-9).sum(axis=1))
+
+    # A chosen threshold is the edge of a bin, except for rounding. Any other lies in a bin whose order is unknown.
+    edges = positions.round(6)[:, None]
+    return cases.sum() - beyond(means - np.ceil(edges - 0.5)), beyond(np.floor(edges + 0.5) - means)
 
 
 def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
@@ -73,11 +133,36 @@ def calibration_curve(sites: Sequence[Histogram]) -> list[CalibrationPoint]:
     counts, predicted, observed = (
         np.bincount(group_of_bin, each) for each in (cases, cases * _probabilities(), positives)
     )
-    return [
-        CalibrationPoint(float(predicted[group] / count), float(observed[group] / count), round(float(count)))
-        for group, count in enumerate(counts)
-        if count >= 1
-    ]
+    edges = np.searchsorted(group_of_bin, np.arange(len(counts) + 1)).astype(np.float64) - 0.5 - LAST_BIN
+    sides = ([site.positive for site in sites], [site.negative for site in sites])
+    (least_positive, most_positive), (least_negative, most_negative) = (_range_between(side, edges) for side in sides)
+    independent_share = effective_cases([*sides[0], *sides[1]]) / total
+    points = []
+    for group in np.flatnonzero(counts >= 1):
+        share = min(1.0, float(observed[group] / counts[group]))
+        interval = wilson_interval(share, float(counts[group]) * independent_share)
+        lowest = least_positive[group] / max(1, least_positive[group] + most_negative[group])
+        highest = most_positive[group] / max(1, most_positive[group] + least_negative[group])
+        points.append(
+            CalibrationPoint(
+                predicted=float(predicted[group] / counts[group]),
+                observed=share,
+                cases=round(float(counts[group])),
+                low=interval.low or 0.0,
+                high=interval.high or 1.0,
+                below=float(probability_at(edges[group + 1])),
+                error_bound=round(float(max(share - lowest, highest - share, 0)), 9),
+            )
+        )
+    return points
+
+
+def _range_between(groups: Sequence[Group], edges: Floats) -> tuple[Floats, Floats]:
+    """Return the least and the most cases between each edge and the next. The outer edges enclose all cases."""
+    least, most = _range_from(groups, edges)
+    least[0] = most[0] = sum(group.cases for group in groups)
+    least[-1] = most[-1] = 0
+    return np.maximum(0, least[:-1] - most[1:]), most[:-1] - least[1:]
 
 
 def _totals(sites: Sequence[Histogram]) -> tuple[Floats, Floats]:

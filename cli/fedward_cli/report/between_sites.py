@@ -1,0 +1,79 @@
+"""How a model's scores differ between hospitals, and whether it owes its AUC to recognising them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_cli.report.wording import number, plural
+from fedward_cli.results import Result
+from fedward_cli.results.confusion import Confusion
+from fedward_cli.results.derived import WITHIN_SITES
+from fedward_protocol.plan.evaluation import AUC
+
+_NOTABLE_DIFFERENCE = 0.05
+"""Between the pooled AUC and that within sites."""
+_TELLING_HOSPITAL = 0.6
+"""The AUC of the hospital alone from which recognising it pays."""
+
+
+def differences(split: SplitScores, result: Result) -> Iterator[str]:
+    """Yield the range of the sites' main score, and how much of it chance explains."""
+    scores = [score for site in split.sites if (score := split.get(site, *split.main))]
+    if len(scores) < 2:
+        return
+    lowest, *_, highest = sorted(scores, key=lambda score: score.value)
+    yield (
+        f"The hospitals' {split.name(*split.main)} ranges from {number(lowest.value, lowest)} ({lowest.site}) to "
+        f"{number(highest.value, highest)} ({highest.site})."
+    )
+    metric, label = split.main
+    labels = split.labels if scores[0].statistic == "mean of classes" else [label]
+    found = [
+        each
+        for each in result.heterogeneity
+        if (each.split, each.metric) == (split.split, metric) and each.label in labels
+    ]
+    if not found:
+        yield "How much of that is chance is unknown."
+        return
+    most = max(found, key=lambda each: each.i_squared)
+    which = f" for {split.label_name(most.label)}, the highest of the classes" if len(labels) > 1 else ""
+    yield (
+        f"I², the share of their variation beyond chance, is {100 * most.i_squared:.0f} %{which} (Cochran's Q "
+        f"{most.q:.1f}, {plural(most.sites - 1, 'degree')} of freedom). With few hospitals or patients it is a rough "
+        "guide, and a low value does not show that they are alike."
+    )
+
+
+def recognises_hospitals(split: SplitScores) -> str:
+    """Return a warning for the class whose pooled AUC most exceeds that within sites, if its share differs by site."""
+    warnings = []
+    for label in split.labels or [""]:
+        pooled, within = split.get("", AUC, label), split.get("", WITHIN_SITES, label)
+        sites = [matrix for site in split.sites if (matrix := split.matrices.get((site, label)))]
+        if pooled is None or (of_hospital := _auc_of_hospital(sites)) < _TELLING_HOSPITAL:
+            continue
+        start = f"The pooled {split.name(AUC, label)} ({split.split}) is {number(pooled.value, pooled)}"
+        if within is None:
+            finding = f"{start}, but no hospital has enough of both classes for an AUC of its own."
+            advice = "Test at a hospital that has both."
+        elif pooled.value - within.value >= _NOTABLE_DIFFERENCE:
+            finding = f"{start}, but only {number(within.value, within)} among cases of the same hospital."
+            advice = "Quote the AUC within sites, and test at an external site."
+        else:
+            continue
+        cause = (
+            "The model may recognise the hospital instead of the finding: the shares of positive cases differ so "
+            f"much that the hospital alone gives an AUC of {'about ' if pooled.has_noise else ''}{of_hospital:.2f}."
+        )
+        warnings.append((pooled.value - (within.value if within else 0.5), f"{finding} {cause} {advice}"))
+    return max(warnings)[1] if warnings else ""
+
+
+def _auc_of_hospital(sites: Sequence[Confusion]) -> float:
+    """Return the AUC of a score that is only the site's share of positive cases."""
+    pairs = sum(site.positives for site in sites) * sum(site.negatives for site in sites)
+    # Of two sites, this is how many more pairs are in the right order than in the wrong one; each pair of sites twice.
+    excess = sum(abs(a.positives * b.negatives - b.positives * a.negatives) for a in sites for b in sites)
+    return 0.5 + excess / 4 / pairs if pairs else 0.5

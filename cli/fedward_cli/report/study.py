@@ -1,0 +1,154 @@
+"""What a paper needs besides scores: the study's statement, the flow of patients, and what its authors must add."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
+from fedward_cli.report.table import UNKNOWN, Table
+from fedward_cli.report.wording import plural
+from fedward_cli.results import Result, SiteResult, Split
+from fedward_protocol.plan import Study
+
+_NOT_KNOWN = "unknown"
+
+_OF_EVERY_STUDY = (
+    "Intended use and users, and the clinical setting.",
+    "Each hospital's criteria for inclusion, the period, and whether the data were collected prospectively.",
+    "Patients who were excluded before the job or who opted out, with reasons; each hospital knows its own.",
+    "Demographic and clinical characteristics of the patients in each split.",
+    "Scanners, protocols and de-identification.",
+    "The reference standard: who labelled, how, blinded to what, and how well readers agree.",
+    "Why the number of patients suffices.",
+    "Other runs that were tried on these patients, and an analysis of the failures (each hospital's cases.csv).",
+)
+_OF_A_CLASSIFIER = "Whether the decision rule suits the costs of both errors, and the prevalence where it will be used."
+_FORMALITIES = "Consent or its waiver, registration, protocol, funding, conflicts of interest, and the model's licence."
+
+
+@dataclass(frozen=True, slots=True)
+class StudySection:
+    """The parts of report and model card that describe the study.
+
+    Attributes:
+        statement: name and text of each field of the plan's `study`.
+        flow: the cases by site and split.
+        notes: on `flow`.
+        missing: what Fedward has no record of.
+    """
+
+    statement: Sequence[tuple[str, str]]
+    flow: Table
+    notes: Sequence[str]
+    missing: Sequence[str]
+
+
+@dataclass(frozen=True, slots=True)
+class _Group:
+    """The cases of one split at a site, or at all. What is unknown is None."""
+
+    cases: int | None = None
+    patients: int | None = None
+    positives: int | None = None
+    has_noise: bool = False
+
+    def __str__(self) -> str:
+        counts = ((self.cases, "case"), (self.patients, "patient"))
+        text = " of ".join(plural(count, noun) for count, noun in counts if count)
+        if not text:
+            return _NOT_KNOWN
+        if self.positives is not None:
+            text += (
+                f" ({self.positives:,} positive)" if self.has_noise else f" ({plural(self.positives, 'positive case')})"
+            )
+        return f"about {text}" if self.has_noise else text
+
+
+def study_section(result: Result, board: list[SplitScores], settings: Mapping[str, str]) -> StudySection:
+    """Describe a run's study, given the fields of its plan; none if the folder lacks the plan."""
+    absent = "not stated" if settings else "unknown, because this folder lacks the plan"
+    missing = [*_OF_EVERY_STUDY, *([_OF_A_CLASSIFIER] if result.roc else []), _FORMALITIES]
+    if "study.ethics" not in settings:
+        missing.append("The ethics approval.")
+    return StudySection(
+        statement=[(name, settings.get(f"study.{name}", absent)) for name in Study.model_fields],
+        flow=_flow(result, board),
+        notes=list(_notes(result, board)),
+        missing=missing,
+    )
+
+
+def _flow(result: Result, board: list[SplitScores]) -> Table:
+    scored = {each.split: each for each in board}
+    trained = [site for site in result.sites if not site.is_external]
+    columns = {"training": {site.name: _training(site, result) for site in trained} if result.rounds_planned else {}}
+    members: dict[Split, list[SiteResult]] = {
+        "validation": trained,
+        "test": trained if "test" in scored else [],
+        "external": [site for site in result.sites if site.is_external],
+    }
+    for split, sites in members.items():
+        columns[split] = {site.name: _held_out(site, scored.get(split), split) for site in sites}
+    columns = {name: groups for name, groups in columns.items() if groups}
+    rows = [
+        [site.name, _unusable(site.skipped_cases), *(str(each.get(site.name, UNKNOWN)) for each in columns.values())]
+        for site in result.sites
+    ]
+    if len(rows) > 1:
+        skipped = sum(site.skipped_cases for site in result.sites)
+        rows.append([ALL_SITES, _unusable(skipped), *(_total(list(each.values())) for each in columns.values())])
+    return Table(["site", "left out as unusable", *columns], rows)
+
+
+def _unusable(cases: int) -> str:
+    return plural(cases, "case") if cases else "none reported"
+
+
+def _training(site: SiteResult, result: Result) -> _Group:
+    counts_patients = bool(result.classification and result.network and result.network.patient_privacy)
+    count = site.training_cases or None
+    return _Group(patients=count) if counts_patients else _Group(cases=count)
+
+
+def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Group:
+    stated = site.validation_cases if split == "validation" else 0
+    if scores is None:
+        return _Group(cases=stated or None)
+    own = [score for metric in scores.metrics if (score := scores.get(site.name, metric))]
+    cases = max((score.cases or 0 for score in own), default=0)
+    # Sensitivity and specificity count only some of the patients, and so does a mean that leaves out cases.
+    of_all = [score for score in own if score.has_noise or (score.statistic == "mean" and score.cases == cases)]
+    patients = max((score.patients or 0 for score in of_all), default=0) if cases >= stated else 0
+    matrix = scores.matrices.get((site.name, ""))
+    has_noise = any(score.has_noise for score in own)
+    if has_noise and matrix and len(matrix.sides) < 2:
+        return _Group(has_noise=True)
+    return _Group(max(cases, stated) or None, patients or None, matrix.positives if matrix else None, has_noise)
+
+
+def _total(groups: Sequence[_Group]) -> str:
+    known = [group for group in groups if group.cases or group.patients]
+
+    def total(counts: list[int | None]) -> int | None:
+        return None if None in counts else sum(filter(None, counts))
+
+    summed = _Group(
+        total([group.cases for group in known]),
+        total([group.patients for group in known]),
+        total([group.positives for group in known]),
+        any(group.has_noise for group in known),
+    )
+    return f"at least {summed}" if 0 < len(known) < len(groups) else str(summed)
+
+
+def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
+    yield (
+        "The table has only what the hospitals released. They withhold numbers below minCases, also of unusable cases, "
+        "and secure aggregation hides the training cases."
+    )
+    if any(split.split != "validation" for split in board):
+        yield "Test cases are those with a score."
+    if result.rounds_planned and result.roc:
+        yield "The classes of the training cases are unknown."
+    yield "Exclusions before the job, and opt-outs, are unknown: they stay at each hospital."

@@ -1,0 +1,127 @@
+"""A classifier's figures that follow from its other scores. So run folders of earlier releases get them too."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from statistics import fmean
+from typing import TYPE_CHECKING, Any
+
+from fedward_cli.results.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
+from fedward_cli.results.scores import UNBOUNDED, Score
+from fedward_protocol.plan.evaluation import ACCURACY, AUC
+
+if TYPE_CHECKING:
+    from fedward_cli.results.result import Classification, Result
+
+WITHIN_SITES = "auc_within_sites"
+
+_WHOLE = 1e-3
+"""How far from a whole number of cases the rounded points of a ROC curve can be."""
+
+
+def with_derived(scores: Sequence[Score], classification: Classification | None) -> tuple[Score, ...]:
+    """Add predictive values and the AUC within sites. One target with two classes gets its accuracy from its matrix."""
+    is_binary = classification is not None and [len(each.classes) for each in classification.targets] == [2]
+    matrices = confusions(scores)
+    if is_binary and matrices:
+        scores = [each for each in scores if each.metric != ACCURACY or each.statistic == "gain"]
+    reported = {each.metric for each in scores}
+    added = [each for matrix in matrices.values() for each in matrix.figures() if is_binary or each.metric != ACCURACY]
+    added += _within_sites(scores, matrices)
+    taken = {name: POOLED + name for name in reported - ({ACCURACY} if is_binary else set())}
+    return (*scores, *(each.model_copy(update={"metric": taken.get(each.metric, each.metric)}) for each in added))
+
+
+def mean_of_classes(scores: Sequence[Score]) -> Score:
+    """Average values and limits. Such an interval holds however the classes are correlated, which is unknown."""
+    fields: dict[str, Any] = {"label": "", "statistic": "mean of classes", "patients": None}
+    fields["cases"] = max(score.cases or 0 for score in scores) if scores[0].metric == AUC else None
+    if scores[0].has_noise and scores[0].metric == AUC:
+        fields |= {"cases": None, "patients": max(score.patients or 0 for score in scores)}
+    for name in ("value", "low", "high", "binning_error"):
+        values = [getattr(score, name) for score in scores]
+        fields[name] = None if None in values else fmean(values)
+    fields["error_bound"] = fmean(score.error_bound or 0 for score in scores) or None
+    return scores[0].model_copy(update=fields)
+
+
+def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) -> Iterator[Score]:
+    """Yield the share of ordered pairs among those of the same site, for each class that has cases at several sites."""
+    aucs = {
+        (each.split, each.site, each.label): each for each in scores if (each.metric, each.statistic) == (AUC, "pooled")
+    }
+    sites = list(dict.fromkeys(site for _, site, _ in matrices if site))
+    for split in dict.fromkeys(split for split, _, _ in aucs):
+        labels = [label for own_split, site, label in aucs if (own_split, site) == (split, "")]
+        of_classes = []
+        for label in labels:
+            present = [key for site in sites if (key := (split, site, label)) in matrices]
+            pairs = {key: matrices[key].positives * matrices[key].negatives for key in present if key in aucs}
+            if len(present) > 1 and any(pairs.values()):
+                of_classes.append(_weighted_mean([(aucs[key], count) for key, count in pairs.items() if count]))
+        if of_classes and of_classes[0].label and len(of_classes) == len(labels):
+            yield mean_of_classes(of_classes)
+        yield from of_classes
+
+
+def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
+    """The interval combines those of the sites (MOVER; Zou and Donner, 2008). A site without one has 0 to 1."""
+    total = sum(pairs for _, pairs in aucs)
+    value = sum(auc.value * pairs for auc, pairs in aucs) / total
+    below = math.hypot(*(pairs * (auc.value - (auc.low or 0)) for auc, pairs in aucs))
+    above = math.hypot(*(pairs * ((1 if auc.high is None else auc.high) - auc.value) for auc, pairs in aucs))
+    has_interval = any(auc.low is not None for auc, _ in aucs)
+    fields = {
+        "site": "",
+        "metric": WITHIN_SITES,
+        "statistic": "within sites",
+        "value": value,
+        "low": value - below / total if has_interval else None,
+        "high": value + above / total if has_interval else None,
+        "patients": sum(auc.patients or 0 for auc, _ in aucs) or None,
+        "cases": sum(auc.cases or 0 for auc, _ in aucs) or None,
+        "binning_error": sum((auc.binning_error or 0) * pairs for auc, pairs in aucs) / total,
+    }
+    return aucs[0][0].model_copy(update=fields)
+
+
+def of_earlier_release(result: Result) -> tuple[Score, ...]:
+    """Return the stored scores of version 0.2 or 0.3 by one decision rule, with the figures that follow from them.
+
+    Those versions counted accuracy, and the classes of a larger target beside other targets, by another rule than the
+    delivered one. They estimated sensitivity and specificity from the cells, which they did not store.
+    """
+    classification = result.classification
+    if classification is None:
+        return with_derived(result.scores, None)
+    estimated = set(classification.thresholds()) if len(classification.labels) > 1 else set()
+    if len(classification.labels) == 1 and classification.thresholds():
+        estimated = {""}
+    miscounted = set(classification.classes_beside_other_targets())
+    merged = _merged_classes(result)
+    scores = []
+    for score in result.scores:
+        is_decision = score.metric in (SENSITIVITY, SPECIFICITY)
+        labels = set(classification.labels) if score.statistic == "mean of classes" else {score.label}
+        if (score.metric == ACCURACY and estimated) or (is_decision and labels & miscounted):
+            continue
+        is_estimate = is_decision and any((score.split, label) in merged for label in labels & estimated)
+        scores.append(score.model_copy(update={"error_bound": UNBOUNDED}) if is_estimate else score)
+    return with_derived(scores, classification)
+
+
+def _merged_classes(result: Result) -> set[tuple[str, str]]:
+    """Return split and label of the classes that may have merged cells. Without any, a ROC curve counts whole cases."""
+    curves = {(curve.split, curve.label): curve.points for curve in result.roc}
+    merged: set[tuple[str, str]] = set()
+    for (split, site, label), matrix in confusions(result.scores).items():
+        if site or matrix.sides[0].has_noise:
+            continue
+        points = curves.get((split, label), ())
+        counts = [
+            each for _, found, cleared in points for each in (found * matrix.positives, cleared * matrix.negatives)
+        ]
+        if not counts or any(abs(count - round(count)) > _WHOLE for count in counts):
+            merged.add((split, label))
+    return merged

@@ -1,0 +1,112 @@
+"""Calibration intercept and slope of all sites' cases together, from the sites' histograms (Cox, 1958).
+
+Both come from a logistic regression of the label on the logit. For the intercept, the slope is fixed at 1.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+
+from fedward_protocol.scores.estimates.histograms import LAST_BIN, SATURATED_BINS, Cell, Group, Histogram, logit_at
+from fedward_protocol.scores.estimates.intervals import Estimate, Z
+from fedward_protocol.scores.estimates.predictions import Floats
+from fedward_protocol.scores.estimates.roc import effective_cases, pooled_auc, spread
+
+_FEWEST_CASES = 10
+"""Of each label."""
+_MOST_STEPS = 100
+_LONGEST_STEP = 1.0
+"""Newton's method overshoots far from the optimum."""
+
+
+@dataclass(frozen=True, slots=True)
+class Coefficient:
+    """A coefficient with Wald's interval, and an estimate of how far merged cells can have moved it."""
+
+    estimate: Estimate
+    binning_error: float
+
+
+def calibration_coefficient(sites: Sequence[Histogram], *, is_slope: bool) -> Coefficient | None:
+    """Return slope or intercept; None if cases are too few, a probability is 0 or 1, or there is no optimum."""
+    groups = {1: [site.positive for site in sites], 0: [site.negative for site in sites]}
+    if min(sum(group.cases for group in side) for side in groups.values()) < _FEWEST_CASES:
+        return None
+    positives, negatives = (np.sum([spread(group) for group in side], axis=0) for side in groups.values())
+    occupied = np.flatnonzero(positives + negatives)
+    bins = (occupied - LAST_BIN).astype(np.float64)
+    if bins[0] <= SATURATED_BINS[0] or bins[-1] >= SATURATED_BINS[1]:
+        return None
+    if is_slope and (len(bins) == 1 or pooled_auc({"": site} for site in sites) in (0, 1)):
+        return None
+    regression = _Regression(is_slope=is_slope)
+    if not regression.fit(bins, positives[occupied], negatives[occupied]):
+        return None
+
+    everyone = [*groups[1], *groups[0]]
+    design_effect = sum(group.cases for group in everyone) / effective_cases(everyone)
+    value = float(regression.coefficients[-1])
+    radius = Z * math.sqrt(regression.covariance[-1, -1] * design_effect)
+    shifts = (
+        regression.largest_shift(cell, label) for label, side in groups.items() for each in side for cell in each.cells
+    )
+    return Coefficient(Estimate(value, value - radius, value + radius), sum(shifts))
+
+
+class _Regression:
+    """The coefficients are added to those of a calibrated model; the last is the one of interest."""
+
+    def __init__(self, *, is_slope: bool) -> None:
+        self._is_slope = is_slope
+        self.coefficients = np.zeros(2 if is_slope else 1)
+        self.covariance: Floats = np.eye(len(self.coefficients))
+
+    def fit(self, bins: Floats, positives: Floats, negatives: Floats) -> bool:
+        """Maximise the likelihood, and return whether that has converged."""
+        cases = positives + negatives
+        for _ in range(_MOST_STEPS):
+            inputs, fitted = self._predict(bins)
+            information = inputs.T * (cases * fitted * (1 - fitted)) @ inputs
+            try:
+                self.covariance = np.asarray(np.linalg.inv(information), np.float64)
+            except np.linalg.LinAlgError:
+                return False
+            step = self.covariance @ inputs.T @ (positives - cases * fitted)
+            length = float(np.abs(step).max())
+            if length < 1e-8:
+                return bool(self.covariance[-1, -1] > 0)
+            self.coefficients += step * min(1.0, _LONGEST_STEP / length)
+        return False
+
+    def largest_shift(self, cell: Cell, label: int) -> float:
+        """Return how far, to first order, the coefficient moves if a cell's cases lie as unevenly as possible."""
+        if cell.cases * cell.squares == cell.sum**2:
+            return 0.0
+
+        def influence(bins: Floats) -> float:
+            inputs, fitted = self._predict(bins)
+            return cell.cases * float(np.mean((inputs @ self.covariance[-1]) * (label - fitted)))
+
+        assumed = influence((np.flatnonzero(spread(Group((cell,)))) - LAST_BIN).astype(np.float64))
+        return max(abs(influence(bins) - assumed) for bins in _extremes(cell))
+
+    def _predict(self, bins: Floats) -> tuple[Floats, Floats]:
+        """Return the inputs (bins, coefficients) and the fitted probabilities."""
+        logits = logit_at(bins)
+        inputs = np.column_stack([np.ones(len(bins)), logits])[:, : len(self.coefficients)]
+        fitted = inputs @ self.coefficients + (0 if self._is_slope else logits)
+        return inputs, np.exp(-np.logaddexp(0, -fitted))
+
+
+def _extremes(cell: Cell) -> Iterator[Floats]:
+    """Yield bins with a cell's mean and variance: one case far above the rest, one far below, and two halves."""
+    mean = cell.sum / cell.cases
+    deviation = math.sqrt(cell.cases * cell.squares - cell.sum**2) / cell.cases
+    others = min(cell.cases - 1, 1000)
+    lopsided = np.append(np.full(others, -1 / math.sqrt(others)), math.sqrt(others))
+    for standardised in (lopsided, -lopsided, np.array([-1.0, 1.0])):
+        yield np.clip(mean + deviation * standardised, -LAST_BIN, LAST_BIN)
