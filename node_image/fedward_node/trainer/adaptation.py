@@ -16,6 +16,7 @@ from pathlib import Path
 
 import numpy as np
 
+from fedward.scores import CaseScores
 from fedward_node.trainer.program import Result, Task
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
@@ -41,6 +42,23 @@ class _Choice:
 
     file: str | None
     patients: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Validation:
+    """A model's score, the cases that were validated, and the number of patients who have that score."""
+
+    score: float | None
+    cases: frozenset[str]
+    patients: int
+
+    @classmethod
+    def of(cls, result: Result, metric: str) -> _Validation:
+        total, count = result.metrics.get(metric, (0.0, 0))
+        scores = result.scores or CaseScores([], [], {})
+        values = zip(scores.patients, scores.values.get(metric, ()), strict=False)
+        patients = {patient for patient, value in values if not math.isnan(value)}
+        return cls(total / count if count else None, frozenset(scores.cases), len(patients))
 
 
 class Adaptation:
@@ -102,18 +120,22 @@ class Adaptation:
         """Choose the weights with the best validation score; of equal ones, the closest to the delivered model."""
         evaluation = self._plan.evaluation
 
-        async def validate(name: str, model: Path) -> tuple[float | None, int]:
-            result = await run(Task(round_number, model, None, evaluates=True))
-            total, count = result.metrics.get(evaluation.metric, (0.0, 0))
-            score = total / count if count else None
-            _log.info("validated the %s weights", name, extra={"metric": evaluation.metric, "score": score})
-            return score, len(set(result.scores.patients)) if result.scores else 0
+        async def validate(name: str, model: Path) -> _Validation:
+            found = _Validation.of(await run(Task(round_number, model, None, evaluates=True)), evaluation.metric)
+            _log.info("validated the %s weights", name, extra={"metric": evaluation.metric, "score": found.score})
+            return found
 
-        best_score, patients = await validate("delivered", delivered)
+        first = await validate("delivered", delivered)
+        patients = first.patients
         best = None
+        best_score = first.score
         candidates = {"mean": mean} | ({"adapted": adapted} if patients >= _FEWEST_PATIENTS_FOR_ADAPTED else {})
         for name, model in candidates.items():
-            score, _ = await validate(name, model)
+            found = await validate(name, model)
+            if found.cases != first.cases:
+                _log.info("the validation cases have changed, so the choice begins again")
+                return await self._choose(run, round_number, delivered, mean, adapted)
+            score = found.score
             if score is not None and best_score is not None and is_gain(score, best_score, evaluation.direction):
                 best = model.name
                 best_score = score

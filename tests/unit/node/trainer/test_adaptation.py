@@ -1,6 +1,7 @@
 """How a site trains its own copy of the delivered model, and chooses among the weights."""
 
 import asyncio
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -72,6 +73,29 @@ def test_a_failure_leaves_the_delivered_model_and_a_restart_continues_the_schedu
 @pytest.mark.parametrize(("patients", "leaves"), [(4, False), (5, True)])
 def test_the_choice_of_fewer_patients_than_min_cases_does_not_leave(patients, leaves, tmp_path):
     assert adapt(Program(2, patients), tmp_path, min_cases=5).may_report(DELIVERED) is leaves
+
+
+def test_patients_without_the_chosen_score_do_not_count_as_its_choosers(tmp_path):
+    async def program(task):
+        result = await Program(4, patients=1)(task)
+        if result.scores is None:
+            return result
+        names = [str(number) for number in range(12)]
+        return replace(result, scores=CaseScores(names, names, {"dice": result.scores.values["dice"] + [np.nan] * 11}))
+
+    adaptation = adapt(program, tmp_path, min_cases=5)
+
+    assert not adaptation.may_report(DELIVERED)
+    assert read_tensors(adaptation.own_model(DELIVERED))["w"][0] == 2
+
+
+def test_an_opt_out_between_the_validations_does_not_pass_for_a_gain(tmp_path):
+    validations = iter([Program(-5, patients=11)])  # the patient who leaves has a poor score
+
+    async def program(task):
+        return await (Program(0) if task.output else next(validations, Program(0)))(task)
+
+    assert adapt(program, tmp_path).own_model(DELIVERED) is None
 
 
 def test_the_gain_is_withheld_with_the_dice():
