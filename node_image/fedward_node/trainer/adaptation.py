@@ -64,7 +64,8 @@ class _Validation:
 class Adaptation:
     """One site's adaptation in one job. After a restart it continues after its last round."""
 
-    def __init__(self, state: Path, plan: Plan, min_cases: int = 0) -> None:
+    def __init__(self, state: Path, plan: Plan, min_cases: int = 0, keep_models: int | None = None) -> None:
+        self._is_kept = keep_models != 0
         self._plan = plan
         self._min_cases = min_cases
         self._folder = state / plan.digest().hex()[:16] / "adaptation"
@@ -73,6 +74,9 @@ class Adaptation:
         """Return the chosen weights; None if they are the delivered ones, or nothing has been chosen."""
         choice = self._choice(delivered)
         return self._record(delivered).with_name(choice.file) if choice and choice.file else None
+
+    def has_chosen(self, delivered: pb.ModelRef) -> bool:
+        return self._record(delivered).exists()
 
     def may_report(self, delivered: pb.ModelRef) -> bool:
         """Return whether the gain in the test may leave. It shows the choice of the validation patients."""
@@ -84,6 +88,9 @@ class Adaptation:
         record = self._record(delivered)
         if record.exists():
             return
+        if not self._is_kept:
+            _log.warning("the model is not adapted, because the site would not keep it: the policy has keepModels: 0")
+            return
         record.parent.mkdir(parents=True, exist_ok=True)
         try:
             adapted = await self._train(run, weights, record.parent)
@@ -94,6 +101,19 @@ class Adaptation:
             _log.error("the adaptation has failed, so this site has only the delivered model: %s", refused)
             return
         write_file(record, json.dumps(asdict(choice)))
+
+    async def test(self, run: Run, delivered: pb.ModelRef, task: Task) -> Result:
+        """Run the test of the delivered model, and add the own model's gain if that may leave."""
+        result = await run(task)
+        if not self.may_report(delivered):
+            return result
+        own = self.own_model(delivered)
+        try:
+            of_own = await run(replace(task, model=own)) if own else result
+        except RefusedError as refused:
+            _log.error("the test of the adapted model has failed, so no gain is reported: %s", refused)
+            return result
+        return with_own_gain(result, of_own, self._plan)
 
     def _choice(self, delivered: pb.ModelRef) -> _Choice | None:
         record = self._record(delivered)

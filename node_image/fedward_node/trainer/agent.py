@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 
 import grpc
 
-from fedward_node.trainer.adaptation import Adaptation, with_own_gain
+from fedward_node.trainer.adaptation import Adaptation
 from fedward_node.trainer.alone import train_alone
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
@@ -121,7 +121,7 @@ class Agent:
         self._state = State(assignment.state, assignment.plan)
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
-        self._adaptation = Adaptation(assignment.state, assignment.plan, token.min_cases)
+        self._adaptation = Adaptation(assignment.state, assignment.plan, token.min_cases, token.keep_models)
         self._handover = Handover(gateway, assignment.state, backoff)
         self._cohort: CohortKeeper | None = None
         if assignment.data is not None:
@@ -221,6 +221,8 @@ class Agent:
         validation = self._state.evaluation(digest)
         validation = await asyncio.to_thread(self._evaluations.at_thresholds, validation, finish.thresholds)
         evaluations = {"validation": validation, "test": self._evaluations.test(digest)}
+        if self._plan.adapts(self._site) and not self._adaptation.has_chosen(finish.model):
+            _log.warning("this site has no adapted model: the adaptation did not finish, or ended with an earlier pod")
         await self._handover.run(finish, evaluations, table, self._adaptation.own_model(finish.model))
 
     async def _follow(self, instruction: Instruction) -> None:
@@ -336,11 +338,7 @@ class Agent:
                 if self._site not in self._plan.test_sites:
                     return pb.Evaluation(round=ref.round, model_digest=ref.digest, test=True)
             task = Task(ref.round, model, None, True, self._contributed_round(instruction), tests=True)
-            result = await self._run(task)
-            if self._adaptation.may_report(ref):
-                own = self._adaptation.own_model(ref)
-                of_own = await self._run(replace(task, model=own)) if own else result
-                result = with_own_gain(result, of_own, self._plan)
+            result = await self._adaptation.test(self._run, ref, task)
             test = await asyncio.to_thread(
                 self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
             )

@@ -9,7 +9,7 @@ from tests.unit.imaging.segmentation.factories import a_plan
 
 from fedward.scores import CaseScores
 from fedward_node.trainer.adaptation import Adaptation
-from fedward_node.trainer.program import Result
+from fedward_node.trainer.program import Result, Task
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -40,10 +40,10 @@ class Program:
         return Result(1, {})
 
 
-def adapt(program, folder, min_cases=0):
+def adapt(program, folder, min_cases=0, keep_models=None):
     plan = a_plan(evaluation={"metric": "dice"}, adaptationRounds=4, optimizer={"lr": 0.03})
     write_tensors(folder / "delivered.safetensors", {"w": np.zeros(1, np.float32)})
-    adaptation = Adaptation(folder, plan, min_cases)
+    adaptation = Adaptation(folder, plan, min_cases, keep_models)
     asyncio.run(adaptation.adapt(program, DELIVERED, folder / "delivered.safetensors"))
     return adaptation
 
@@ -96,6 +96,26 @@ def test_an_opt_out_between_the_validations_does_not_pass_for_a_gain(tmp_path):
         return await (Program(0) if task.output else next(validations, Program(0)))(task)
 
     assert adapt(program, tmp_path).own_model(DELIVERED) is None
+
+
+def test_a_site_that_keeps_no_models_neither_adapts_one_nor_reports_a_gain(tmp_path):
+    adaptation = adapt(program := Program(4), tmp_path, keep_models=0)
+    assert not program.rates
+    assert not adaptation.may_report(DELIVERED)
+
+
+@pytest.mark.parametrize(("fails", "sums"), [(False, {"dice": 6, "own_gain": 4}), (True, {"dice": 6})])
+def test_the_delivered_model_is_tested_even_if_the_own_one_fails(fails, sums, tmp_path):
+    test = Task(1, tmp_path / "delivered.safetensors", None, evaluates=True, tests=True)
+
+    async def program(task):
+        if fails and task.model != test.model:
+            raise RefusedError(Reason.TRAINING_FAILED, "the output is not finite")
+        return await Program(4)(task)
+
+    result = asyncio.run(adapt(Program(4), tmp_path).test(program, DELIVERED, test))
+
+    assert {name: total for name, (total, _) in result.metrics.items()} == pytest.approx(sums)
 
 
 def test_the_gain_is_withheld_with_the_dice():
