@@ -140,7 +140,8 @@ class Outgoing:
             return None
         if evaluation.test and self._plan.adapts(self._token.site) and not self._allowance.has_test:
             self._request = None
-            done = pb.Evaluation(round=evaluation.round, model_digest=evaluation.model_digest, test=True)
+            # It is not audited, so the trainer chooses nothing in it.
+            done = pb.Evaluation(round=self._round, model_digest=evaluation.model_digest, test=True)
             return pb.SiteMessage(evaluation=done)
         if not self._splits.allow(evaluation, self._token, self._plan):
             _log.warning("dropped an evaluation that the plan does not include, or a second, different test")
