@@ -224,7 +224,7 @@ class _Run:
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
             chosen = f"{plan.model.network.name}, {commands.settings(plan)}"
             say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
-        if plan.training.adaptation_rounds:
+        if any(map(plan.adapts, plan.sites)):
             say(f"after the last round, each site adapts the model for {plan.training.adaptation_rounds} more")
         if self.job.inherited:
             say(f"taken from model.initial: {', '.join(self.job.inherited)}")

@@ -78,8 +78,8 @@ class Plan(Frozen):
         return tuple(site for site in self.sites if site in testing or self.adapts(site))
 
     def adapts(self, site: str) -> bool:
-        """Return whether a site adapts the delivered model to its own patients."""
-        return bool(self.training.adaptation_rounds) and not self.is_external(site)
+        """Return whether a site adapts the delivered model to its own patients. Without rounds, nothing trains."""
+        return bool(self.training.adaptation_rounds and self.rounds.count) and not self.is_external(site)
 
     def is_external(self, site: str) -> bool:
         """Return whether a site only tests the delivered model."""

@@ -78,3 +78,12 @@ def test_an_external_site_is_outside_the_quorum_and_the_rules_for_training():
     assert plan.rounds.quorum == 2
     assert east == ["TooManyMetrics"]
     assert north == ["TooManyMetrics", "TrainingAloneNotAllowed", "SecureAggregationRequired"]
+
+
+def test_a_job_that_declines_adaptation_has_the_plan_that_a_site_of_0_3_reads():
+    assert plan_of(training={"adaptationRounds": 0}).canonical() == plan_of(training={}).canonical()
+
+
+@pytest.mark.parametrize(("rounds", "sites"), [(0, ()), (1, ("east", "north", "south"))])
+def test_a_job_that_only_evaluates_adapts_no_model(rounds, sites):
+    assert plan_of(training={"adaptationRounds": 3}, rounds={"count": rounds}).closing_sites == sites
