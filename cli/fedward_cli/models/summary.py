@@ -26,7 +26,7 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     if CASES in receipt.files:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
     if receipt.adapts and SITE_MODEL in receipt.files:
-        yield f"{folder / SITE_MODEL} is adapted to this site and scores higher in its validation; predict uses it"
+        yield f"{folder / SITE_MODEL} is adapted to this site and scores better in its validation; predict uses it"
     elif receipt.adapts:
         yield "this site has no adapted model: it was no better, or the trainer's log has the reason"
     local = receipt.files.get(LOCAL)

@@ -10,9 +10,9 @@ from fedward_protocol.scores.region_metrics import OWN_GAIN
 
 
 def own_models(split: SplitScores) -> Table:
-    """Return a row with the Dice of each model for all sites and for each; none if no site has reported a gain."""
+    """Return a row with the Dice of each model for each site with a gain, and for all sites if none is missing."""
     gains = [gain for site in split.sites if (gain := split.get(site, OWN_GAIN))]
-    if len(gains) > 1 and (overall := split.get("", OWN_GAIN)):
+    if len(gains) == len(split.sites) > 1 and (overall := split.get("", OWN_GAIN)):
         gains.insert(0, overall)
     over_alone = {gain.site: gain for gain in split.gains() if (gain.metric, gain.label) == ("dice", "")}
     rows = []
