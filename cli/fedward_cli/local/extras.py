@@ -39,13 +39,15 @@ def trainer(
     return train
 
 
-def copy_own_models(folder: Folder, plan: Plan) -> None:
+def copy_own_models(folder: Folder, plan: Plan, say: Callable[[str], None]) -> None:
     """Write the folder of `fedward models get` for each site that adapts the model."""
     for site in filter(plan.adapts, plan.sites):
         store = FolderStore(folder.gateway(site) / "models")
         for receipt in store.listing().models:
             if receipt.plan_digest == plan.digest().hex() and MODEL in receipt.files:
                 write_folder(store, receipt, folder.out / OWN_MODELS / site)
+        if not (folder.out / OWN_MODELS / site).exists():
+            say(f"warning: {site} has kept no own model; see {folder.log(f'trainer-{site}')} and its gateway's log")
 
 
 async def train_baselines(folder: Folder, sites: Mapping[str, Path], train: Train, say: Callable[[str], None]) -> None:

@@ -235,7 +235,7 @@ class _Run:
         plan, say = self.attempt.plan, self.view.say
         sites = {site: self.job.data_folder(site) for site in plan.training_sites}
         train = extras.trainer(self.folder, self.supervisor, say, self.forkserver)
-        await asyncio.to_thread(extras.copy_own_models, self.folder, plan)
+        await asyncio.to_thread(extras.copy_own_models, self.folder, plan, say)
         if plan.model.is_built_in and baselines and not (self.folder.out / BASELINES).exists():
             await extras.train_baselines(self.folder, sites, train, say)
         if plan.model.is_built_in and report:

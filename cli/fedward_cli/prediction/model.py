@@ -14,7 +14,7 @@ from fedward_autoconfig.inheritance import EarlierModel
 from fedward_cli.errors import InputError
 from fedward_cli.models.folder import SITE_MODEL, read_folder
 from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
-from fedward_cli.results import parse
+from fedward_cli.results import OWN_MODELS, parse
 from fedward_cli.runs.folder import Folder
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
@@ -120,7 +120,7 @@ def _find(path: Path) -> TrainedModel:
         path = path.parent
     if (path / RECEIPT).exists():
         plan, weights, thresholds = read_folder(path, as_delivered=as_delivered)
-        return TrainedModel(plan, weights, has_local_layers=True, thresholds=thresholds)
+        return TrainedModel(plan, weights, _run_around(path, plan), has_local_layers=True, thresholds=thresholds)
     run = Folder(path)
     if not _has_plan(run):
         bundle = run.bundle if run.bundle.is_dir() else run.out
@@ -131,6 +131,13 @@ def _find(path: Path) -> TrainedModel:
     if plan.data.targets and plan.model.is_built_in and run.model.is_file():
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
     return TrainedModel(plan, run.model, run)
+
+
+def _run_around(copy: Path, plan: Plan) -> Folder | None:
+    """Return the local run that a site's own model lies in. It has the label values that the plan may lack."""
+    owner = copy.resolve().parent
+    run = Folder(owner.parent)
+    return run if owner.name == OWN_MODELS and _has_plan(run) and run.read_plan() == plan else None
 
 
 def _has_plan(run: Folder) -> bool:
