@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
 from fedward_cli.results.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
 from fedward_cli.results.scores import UNBOUNDED, Score
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
+from fedward_protocol.scores.estimates.intervals import Estimate, weighted_share
 
 if TYPE_CHECKING:
     from fedward_cli.results.result import Classification, Result
@@ -66,19 +67,13 @@ def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) ->
 
 
 def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
-    """The interval combines those of the sites (MOVER; Zou and Donner, 2008). A site without one has 0 to 1."""
     total = sum(pairs for _, pairs in aucs)
-    value = sum(auc.value * pairs for auc, pairs in aucs) / total
-    below = math.hypot(*(pairs * (auc.value - (auc.low or 0)) for auc, pairs in aucs))
-    above = math.hypot(*(pairs * ((1 if auc.high is None else auc.high) - auc.value) for auc, pairs in aucs))
-    has_interval = any(auc.low is not None for auc, _ in aucs)
+    estimate = weighted_share([(Estimate(auc.value, auc.low, auc.high), pairs) for auc, pairs in aucs])
     fields = {
         "site": "",
         "metric": WITHIN_SITES,
         "statistic": "within sites",
-        "value": value,
-        "low": value - below / total if has_interval else None,
-        "high": value + above / total if has_interval else None,
+        **asdict(estimate),
         "patients": sum(auc.patients or 0 for auc, _ in aucs) or None,
         "cases": sum(auc.cases or 0 for auc, _ in aucs) or None,
         "binning_error": sum((auc.binning_error or 0) * pairs for auc, pairs in aucs) / total,

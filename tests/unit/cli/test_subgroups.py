@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from scipy import stats
+from scipy import optimize, stats
 from scipy.special import expit
 from sklearn.metrics import recall_score, roc_auc_score
 from tests.unit.cli.test_guarantees import changed, head, loss_of
@@ -61,6 +61,17 @@ def predictions(seed, patients):
     return grouped(classified(probabilities, labels), sex=np.where(is_male, "male", "female").tolist())
 
 
+def newcombe_distances(labels, scores):
+    """Return how far the limits of method 5 in Newcombe (2006) are below and above the AUC."""
+    auc, m, n = roc_auc_score(labels, scores), labels.sum(), (1 - labels).sum()
+
+    def excess(true):
+        factor = 1 + ((m + n) / 2 - 1) * ((1 - true) / (2 - true) + true / (1 + true))
+        return (true - auc) ** 2 - stats.norm.ppf(0.975) ** 2 * true * (1 - true) * factor / (m * n)
+
+    return auc - optimize.brentq(excess, 0, auc - 1e-9), optimize.brentq(excess, auc, 1) - auc
+
+
 @pytest.mark.parametrize("min_cases", [0, 5])
 async def test_the_dice_of_a_subgroup_is_that_of_the_sites_cases(site, tmp_path, min_cases):
     out = tmp_path / "out"
@@ -91,7 +102,9 @@ async def test_a_classifiers_figures_are_those_of_the_sites_cases(site, tmp_path
         pairs = [own.sum() * (1 - own).sum() for own in labels]
         auc = score_of(result, sex, "auc")
         assert auc.value == pytest.approx(np.average(list(map(roc_auc_score, labels, scores)), weights=pairs))
-        assert auc.low < auc.value < auc.high
+        distances = [newcombe_distances(*each) for each in zip(labels, scores, strict=True)]
+        combined = np.linalg.norm(np.transpose(distances) * pairs, axis=1) / sum(pairs)
+        assert [auc.value - auc.low, auc.high - auc.value] == pytest.approx(combined)
         truth, called = np.concatenate(labels), np.concatenate(scores) > 0.5
         for metric, label in (("sensitivity", 1), ("specificity", 0)):
             share = score_of(result, sex, metric)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 Z = 1.959963984540054
@@ -42,6 +43,20 @@ def wilson_interval(share: float, count: float) -> Estimate:
     low = centre - radius if share > 0 else 0.0
     high = centre + radius if share < 1 else 1.0
     return Estimate(share, low, high)
+
+
+def weighted_share(shares: Sequence[tuple[Estimate, int]]) -> Estimate:
+    """Return the weighted mean of independent shares, such as the sites' AUCs with their numbers of pairs.
+
+    The interval combines theirs (MOVER; Zou and Donner, 2008). A share without one can be anything from 0 to 1.
+    """
+    total = sum(weight for _, weight in shares)
+    value = sum(each.value * weight for each, weight in shares) / total
+    if all(each.low is None for each, _ in shares):
+        return Estimate(value)
+    below = math.hypot(*(weight * (each.value - (each.low or 0)) for each, weight in shares))
+    above = math.hypot(*(weight * ((1 if each.high is None else each.high) - each.value) for each, weight in shares))
+    return Estimate(value, max(0.0, value - below / total), min(1.0, value + above / total))
 
 
 def wilson_count(estimate: Estimate) -> float | None:

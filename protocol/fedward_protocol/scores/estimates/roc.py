@@ -69,7 +69,7 @@ def auc_interval(sites: Sequence[Histogram]) -> Estimate | None:
     patients = min(pool.positive.patients, pool.negative.patients)
     if patients < FEWEST_PATIENTS:
         return Estimate(auc)
-    low, high = (_newcombe_limit(auc, end, pool) for end in (0.0, 1.0))
+    low, high = newcombe_limits(auc, pool.positive.effective_cases, pool.negative.effective_cases)
     if 1e-12 < auc < 1 - 1e-12:
         error = math.sqrt(pool.sampling_variance() + pool.binning_variance())
         factor = math.exp(-Z * error / (auc * (1 - auc)))
@@ -228,10 +228,13 @@ def hanley_variance(auc: _Values, positives: float, negatives: float) -> _Values
     return auc * (1 - auc) * (1 + shared) / (positives * negatives)
 
 
-def _newcombe_limit(auc: float, end: float, pool: _Pool) -> float:
+def newcombe_limits(auc: float, positives: float, negatives: float) -> tuple[float, float]:
+    """Return the limits of Newcombe's interval of an AUC, given the numbers of independent cases."""
+    return _newcombe_limit(auc, 0.0, positives, negatives), _newcombe_limit(auc, 1.0, positives, negatives)
+
+
+def _newcombe_limit(auc: float, end: float, positives: float, negatives: float) -> float:
     """Return the true AUC, towards `end`, that the measured one just allows under Hanley and McNeil's variance."""
-    positives = pool.positive.effective_cases
-    negatives = pool.negative.effective_cases
     allowed = auc
     for _ in range(40):
         middle = (allowed + end) / 2

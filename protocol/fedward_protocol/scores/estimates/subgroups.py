@@ -9,15 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import numpy as np
-
-from fedward_protocol.scores.estimates.intervals import Estimate, Z, wilson_interval
+from fedward_protocol.scores.estimates.intervals import Estimate, weighted_share, wilson_interval
 from fedward_protocol.scores.estimates.means import FEWEST_PATIENTS, Moments
 from fedward_protocol.scores.estimates.noisy_sums import GROUP_ENTRIES, MEAN_ENTRIES, NoisySums
-from fedward_protocol.scores.estimates.roc import hanley_variance
+from fedward_protocol.scores.estimates.roc import newcombe_limits
 
-_CANDIDATES = np.linspace(0, 1, 10_001)
-"""The true values that an interval tries."""
 _MOST_CASES = 2**32
 
 
@@ -83,25 +79,16 @@ class SubgroupSums:
 
 
 def auc_of_subgroup(sites: Sequence[SubgroupSums]) -> Estimate | None:
-    """Return the mean of the sites' AUCs, weighted by their pairs, with Newcombe's interval for their patients."""
-    scored = [(site.auc, site.positive, site.negative) for site in sites if site.auc is not None]
-    if not scored:
-        return None
-    pairs = 0
-    ordered = 0.0
-    variance = np.zeros_like(_CANDIDATES)
-    positives = negatives = 0
-    for site_auc, positive, negative in scored:
-        assert positive is not None
-        assert negative is not None
-        own_pairs = positive.cases * negative.cases
-        pairs += own_pairs
-        ordered += own_pairs * site_auc
-        variance += float(own_pairs) ** 2 * hanley_variance(_CANDIDATES, positive.patients, negative.patients)
-        positives += positive.patients
-        negatives += negative.patients
-    auc = ordered / pairs
-    if min(positives, negatives) < FEWEST_PATIENTS:
+    """Return the mean of the sites' AUCs, weighted by their pairs. A site's interval counts its patients."""
+    aucs = [
+        (_site_auc(site.auc, site.positive, site.negative), site.positive.cases * site.negative.cases)
+        for site in sites
+        if site.auc is not None and site.positive and site.negative
+    ]
+    return weighted_share(aucs) if aucs else None
+
+
+def _site_auc(auc: float, positive: Decisions, negative: Decisions) -> Estimate:
+    if min(positive.patients, negative.patients) < FEWEST_PATIENTS:
         return Estimate(auc)
-    fitting = [auc, *_CANDIDATES[(_CANDIDATES - auc) ** 2 <= Z**2 * variance / float(pairs) ** 2].tolist()]
-    return Estimate(auc, min(fitting), max(fitting))
+    return Estimate(auc, *newcombe_limits(auc, positive.patients, negative.patients))
