@@ -228,6 +228,11 @@ def test_a_threshold_of_the_job_makes_the_validation_exact_too(tmp_path):
     assert not any(row["error_bound"] for row in rows)
 
 
+def test_a_threshold_close_to_one_is_not_written_as_one(tmp_path):
+    study(tmp_path, targets=[DIAGNOSIS | {"threshold": 0.9996}])
+    assert all("from a probability of 0.9996," in text for text in texts(tmp_path))
+
+
 def test_the_test_of_sites_that_count_at_one_half_is_estimated_within_a_bound(tmp_path):
     rows = check_scores(study(tmp_path, 10, are_sites_old=True))
     assert {row["split"] for row in rows if row["metric"] == "accuracy" and row["error_bound"]} == {
