@@ -9,6 +9,7 @@ from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.results import SPLITS, Result, Split
+from fedward_cli.results.confusion import SENSITIVITY, SPECIFICITY
 from fedward_cli.results.scores import SubgroupScore
 
 _Row = dict[str, SubgroupScore]
@@ -21,7 +22,8 @@ class SubgroupSection:
 
     Attributes:
         metric: the title of the one that `forest` draws.
-        weakest: names the subgroup with the lowest score, and says how much that means.
+        weakest: names the subgroup with the lowest score, and says how much that means. Of a classifier, also
+            those in which it decides clearly worse.
     """
 
     split: Split
@@ -43,12 +45,13 @@ def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
         for score in scores:
             rows.setdefault((score.column, score.subgroup, score.label), {})[score.metric] = score
         sites = sum(site.is_external == (split == "external") for site in result.sites)
+        weakest = _weakest([each for each in scores if each.metric == main], result)
         yield SubgroupSection(
             split=split,
             metric=wording.title(main),
             table=_table(list(rows.values()), main, sites, result),
             forest=forest([row.get(main) for row in rows.values()]),
-            weakest=_weakest([each for each in scores if each.metric == main], result),
+            weakest=" ".join([weakest, *_worse_decisions(scores, result)]),
             notes=list(_notes(scores, sites)),
         )
 
@@ -88,14 +91,10 @@ def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
     if len({(score.column, score.subgroup) for score in scores}) < 2:
         return "Too few subgroups have a score to name the weakest."
     lowest = min(scores, key=lambda score: score.value)
-    of_class = f" for {_class(lowest, result)}" if lowest.label else ""
-    figure = f"{wording.title(lowest.metric)}{of_class} {wording.figure(lowest)}, {wording.size(lowest)}"
-    start = f'The weakest subgroup with a score is "{_name(lowest)}": {figure}.'
-    peers = [each for each in scores if (each.column, each.label) == (lowest.column, lowest.label) and each != lowest]
-    peers = [each for each in peers if each.low is not None]
-    if lowest.high is None or not peers:
+    start = f'The weakest subgroup with a score is "{_name(lowest)}": {_described(lowest, result)}.'
+    if lowest.high is None or not _peers(lowest, scores):
         return f"{start} The data do not allow a comparison with the other groups of its column."
-    if better := [each.subgroup for each in peers if each.low is not None and each.low > lowest.high]:
+    if better := _clearly_better(lowest, scores):
         return (
             f"{start} Its interval lies below that of {' and of '.join(better)}. This is not corrected for the number "
             "of comparisons, and the groups may also differ in hospital or disease."
@@ -106,12 +105,49 @@ def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
     )
 
 
+def _worse_decisions(scores: Sequence[SubgroupScore], result: Result) -> Iterator[str]:
+    """An AUC does not change if all scores of a group are lower, but the threshold then misses its positive cases."""
+    for metric in (SENSITIVITY, SPECIFICITY):
+        worse = [each for each in scores if each.metric == metric and _clearly_better(each, scores)]
+        if worse:
+            lowest = min(worse, key=lambda score: score.value)
+            yield (
+                f'The decision rule serves "{_name(lowest)}" worse, which an AUC need not show: '
+                f"{_described(lowest, result)}, with an interval below that of "
+                f"{' and of '.join(_clearly_better(lowest, scores))}."
+            )
+
+
+def _described(score: SubgroupScore, result: Result) -> str:
+    of_class = f" for {_class(score, result)}" if score.label else ""
+    return f"{wording.title(score.metric)}{of_class} {wording.figure(score)}, {wording.size(score)}"
+
+
+def _peers(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[SubgroupScore]:
+    """Return the same figure of the column's other groups, if it has an interval."""
+    key = (score.column, score.label, score.metric)
+    same = [each for each in scores if (each.column, each.label, each.metric) == key]
+    return [each for each in same if each != score and each.low is not None]
+
+
+def _clearly_better(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[str]:
+    if score.high is None:
+        return []
+    most = score.high + (score.error_bound or 0)
+    return [each.subgroup for each in _peers(score, scores) if (each.low or 0) - (each.error_bound or 0) > most]
+
+
 def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:
     yield "A patient counts in a subgroup only if all of their cases have its value."
     if any(score.statistic == "within sites" for score in scores):
         yield "A subgroup's AUC compares only cases of the same hospital, so it can differ from the pooled AUC."
     if any(score.has_noise for score in scores):
         yield "The sites added noise, also to the numbers of patients. The intervals include it."
+    if bound := max(score.error_bound or 0 for score in scores):
+        yield (
+            f"Figures with {wording.APPROXIMATELY} are interpolated between the fixed thresholds of noisy counts. "
+            f"That adds an error of at most {wording.bound(bound)}, which the intervals leave out."
+        )
     if any(len(score.sites) < sites for score in scores):
         yield (
             "Some figures leave out sites that have too few such patients or do not release the column. The groups "

@@ -26,6 +26,7 @@ from fedward_cli.runs.progress import of_status
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_cli.tracking.points import delivered_points, points_of
 from fedward_imaging.segmentation.scores import score
+from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import histograms, protect
 from fedward_protocol.scores.estimates.means import summarise
@@ -48,8 +49,10 @@ def ended(out, validation, tests=None, digest=MODEL.digest, **settings):
     }
     folder = Folder(out)
     folder.make()
-    folder.plan.write_bytes(Plan.model_validate(fields | settings).canonical())
-    history = [pb.Observation(status=pb.JobStatus(state="Completed", best=MODEL))]
+    plan = Plan.model_validate(fields | settings)
+    folder.plan.write_bytes(plan.canonical())
+    status = pb.JobStatus(state="Completed", best=MODEL, thresholds=given_thresholds(plan.data))
+    history = [pb.Observation(status=status)]
     for site, report in validation.items():
         history.append(pb.Observation(site_round=pb.SiteRound(round=1, site=site, evaluated_round=1, report=report)))
     for site, report in tests.items():

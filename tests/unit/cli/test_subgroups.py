@@ -10,7 +10,15 @@ from tests.unit.cli.test_review import subject
 from tests.unit.cli.test_scores import MODEL, ended, read_csv, texts
 from tests.unit.imaging.datasets import classified_sites
 from tests.unit.node.conftest import hub, make_site, model, site
-from tests.unit.node.scoring import classified, divided_job, grouped, released, segmented, trainers_evaluation
+from tests.unit.node.scoring import (
+    DIAGNOSIS,
+    classified,
+    divided_job,
+    grouped,
+    released,
+    segmented,
+    trainers_evaluation,
+)
 from tests.unit.operator.site.conftest import policy
 
 from fedward_cli.jobs.job_file import load_job
@@ -27,11 +35,14 @@ SEX = {"sex": ("female", "male")}
 LISTED = EvaluationLimits(subgroups=("sex",))
 
 
-async def run(site, out, by_site, *, epsilon=None, min_cases=0, unlisted=()):
+async def run(site, out, by_site, *, epsilon=None, min_cases=0, unlisted=(), threshold=None):
     """Return the result of a job whose sites have these test scores, and the rows of each site's cases.csv."""
     tests, rows = {}, {}
     for name, scores in by_site.items():
         divided_job(site, SEX, epsilon, classifies=scores.single.labels is not None)
+        if threshold:
+            targets = (DIAGNOSIS.model_copy(update={"threshold": threshold}),)
+            site.plan = site.plan.model_copy(update={"data": site.plan.data.model_copy(update={"targets": targets})})
         sent = trainers_evaluation(site, scores, MODEL, test=True)
         left = await released(site, sent, min_cases=min_cases, evaluation=None if name in unlisted else LISTED)
         tests[name] = {"metrics": dict(left.metrics), "summaries": left.summaries}
@@ -111,6 +122,32 @@ async def test_a_classifiers_figures_are_those_of_the_sites_cases(site, tmp_path
             right = stats.binomtest(int((called == label)[truth == label].sum()), int((truth == label).sum()))
             assert share.value == pytest.approx(recall_score(truth, called, pos_label=label))
             assert (share.low, share.high) == pytest.approx(tuple(right.proportion_ci(method="wilson")))
+
+
+async def test_a_group_whose_positive_cases_the_threshold_misses_is_named_although_its_auc_is_high(site, tmp_path):
+    labels = np.arange(80) % 2
+    is_male = np.arange(80) < 40
+    probabilities = np.where(is_male, 0.1 + 0.1 * labels, 0.1 + 0.4 * labels)
+    probabilities[-1] = 0.05
+    scores = grouped(classified(probabilities, labels), sex=np.where(is_male, "male", "female").tolist())
+    result, _ = await run(site, tmp_path / "out", {"north": scores}, min_cases=5, threshold=0.3)
+
+    assert [score_of(result, sex, "sensitivity").value for sex in SEX["sex"]] == [0.95, 0]
+    assert [each.value for each in result.scores if (each.metric, each.site) == ("sensitivity", "")] == [19 / 40]
+    for text in texts(tmp_path / "out")[1:]:
+        assert 'The weakest subgroup with a score is "sex: female": AUC 0.950' in text
+        assert 'serves "sex: male" worse, which an AUC need not show: sensitivity 0.000' in text
+        assert text.count("The decision rule serves") == 1
+        assert "are interpolated" not in text
+
+
+async def test_a_noisy_share_between_two_thresholds_has_a_mark_and_a_bound(site, tmp_path):
+    result, _ = await run(site, tmp_path / "out", {"north": predictions(0, 1800)}, epsilon=8, threshold=0.3)
+
+    assert {each.metric for each in result.subgroups if each.error_bound} == {"sensitivity", "specificity"}
+    for text in texts(tmp_path / "out")[1:]:
+        assert f"≈{score_of(result, 'male', 'sensitivity').value:.3f}" in text
+        assert "That adds an error of at most 0." in text
 
 
 async def test_a_small_difference_is_not_called_one_and_missing_sites_are_named(site, tmp_path):
