@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -135,6 +136,12 @@ def given_thresholds(data: Data) -> dict[str, float]:
     targets = data.targets or ()
     given = {each.key: targets[each.target].threshold for each in scored_classes(targets)}
     return {key: threshold for key, threshold in given.items() if threshold is not None}
+
+
+def show_threshold(threshold: float) -> str:
+    """Write a threshold with three digits, or with more if it is close to 1."""
+    nines = math.floor(-math.log10(1 - threshold)) if threshold < 1 else 0
+    return f"{threshold:.{max(3, nines + 2)}g}"
 
 
 def show_target(target: Target) -> str:

@@ -18,6 +18,7 @@ from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.results import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
+from fedward_protocol.classifier import show_threshold
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 
@@ -150,4 +151,4 @@ def test_the_bundle_is_whole_and_takes_dicom_and_names_what_fails(study, tmp_pat
     assert (code, rows["broken"]["predicted_shape"], rows["broken"]["note"][:7]) == (1, "", "failed:")
     column = "probability_diagnosis_malignant"
     assert float(rows["first"][column]) == pytest.approx(float(study.rows["00201"][column]), abs=1e-4)
-    assert f"{study.result.classification.targets[0].threshold:.3g}" in capsys.readouterr().out
+    assert show_threshold(study.result.classification.targets[0].threshold) in capsys.readouterr().out

@@ -99,7 +99,7 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
         classes = target.classes or ()
         if number in thresholds:
             source = "as chosen on the validation patients" if target.threshold is None else "as its job states"
-            rule = f"{classes[1]} from a probability of {thresholds[number]:.3g}, {source}"
+            rule = f"{classes[1]} from a probability of {classifier.show_threshold(thresholds[number])}, {source}"
             yield f"{target.name}: {rule}; else {classes[0]}"
         else:
             yield f"{target.name}: the most probable of {', '.join(classes)}"

@@ -11,6 +11,7 @@ from fedward_cli.results import Result, Score, Split
 from fedward_cli.results.derived import WITHIN_SITES
 from fedward_cli.results.metrics import OF_SITES, split_name
 from fedward_cli.results.scores import UNBOUNDED
+from fedward_protocol.classifier import show_threshold
 from fedward_protocol.scores.known_metrics import digits_of, known_metric
 
 APPROXIMATELY = "≈"
@@ -45,21 +46,15 @@ def decisions(result: Result) -> list[str]:
         negative, positive = target.classes
         rule = "0.5, because the validation gave no threshold"
         if target.threshold is not None and target.is_threshold_given:
-            rule = f"{_probability(target.threshold)}, the threshold that was fixed before this job"
+            rule = f"{show_threshold(target.threshold)}, the threshold that was fixed before this job"
         elif target.threshold is not None:
-            rule = f"{_probability(target.threshold)}, the threshold with the best sum of sensitivity and specificity"
+            rule = f"{show_threshold(target.threshold)}, the threshold with the best sum of sensitivity and specificity"
             rule += " on the validation cases"
         sentences.append(
             f"{target.name}: {positive} is positive, {negative} negative. A case is called {positive} from a "
             f"probability of {rule}."
         )
     return sentences
-
-
-def _probability(value: float) -> str:
-    """Three digits would turn 0.9996 into 1."""
-    nines = math.floor(-math.log10(1 - value)) if value < 1 else 0
-    return f"{value:.{max(3, nines + 2)}g}"
 
 
 def figure(score: Score | None) -> str:
