@@ -115,3 +115,22 @@ tests:
     exp_samples:
     - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state"}'}
     - {value: 1, labels: '{alertname="FedwardLedgerBehind",site="old-state-and-log"}'}
+
+- name: the policy's budgets count, and those of the gateway only without them
+  interval: 1m
+  input_series:
+  - {series: 'fedward_operator_policy_budget_epsilon{site="north",dataset="raised"}', values: 20x30}
+  - {series: 'fedward_gateway_budget_epsilon{site="north",dataset="raised"}', values: 10x30}
+  - {series: 'fedward_gateway_spent_epsilon{site="north",dataset="raised"}', values: 10x30}
+  - {series: 'fedward_gateway_budget_epsilon{site="north",dataset="dropped"}', values: 10x30}
+  - {series: 'fedward_gateway_spent_epsilon{site="north",dataset="dropped"}', values: 10x30}
+  - {series: 'fedward_operator_policy_budget_epsilon{site="north",dataset="unbounded"}', values: 20x30}
+  - {series: 'fedward_gateway_unbounded{site="north",dataset="unbounded"}', values: 1x30}
+  - {series: 'fedward_gateway_budget_epsilon{site="south",dataset="no-operator"}', values: 10x30}
+  - {series: 'fedward_gateway_spent_epsilon{site="south",dataset="no-operator"}', values: 10x30}
+  promql_expr_test:
+  - expr: count by (alertname, dataset) (ALERTS{alertname="FedwardBudgetNearlySpent",alertstate="firing"})
+    eval_time: 20m
+    exp_samples:
+    - {value: 1, labels: '{alertname="FedwardBudgetNearlySpent",dataset="unbounded"}'}
+    - {value: 1, labels: '{alertname="FedwardBudgetNearlySpent",dataset="no-operator"}'}

@@ -69,12 +69,13 @@ groups:
 
   - alert: FedwardBudgetNearlySpent
     # The last values bridge a restart. After an update without a guarantee, a budget lets none leave.
+    # The gateway's budgets count only without the operator's: it keeps those of data sets that the policy has dropped.
     expr: |-
       clamp_max(
         (1e9 * (max by (site, dataset, unit) (last_over_time(fedward_gateway_unbounded[15m])) == 1)
           or max by (site, dataset, unit) (last_over_time(fedward_gateway_spent_epsilon[15m])))
         / (max by (site, dataset, unit) (fedward_operator_policy_budget_epsilon)
-          or max by (site, dataset, unit) (fedward_gateway_budget_epsilon)),
+          or on (site) max by (site, dataset, unit) (fedward_gateway_budget_epsilon)),
       1) > 0.9
     labels: {severity: warning}
     annotations:
