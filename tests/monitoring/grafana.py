@@ -81,7 +81,10 @@ def _mapped(value: Shown, mappings: Any) -> Shown:
             key = value if isinstance(value, str) else f"{value + 0:g}"
             if key in options:
                 return options[key]["text"]
-        elif math.isnan(value) if mapping["type"] == "special" else value >= options["from"]:
+        elif mapping["type"] == "special":
+            if math.isnan(value):
+                return options["result"]["text"]
+        elif (options["from"] or 0) <= value <= (options["to"] or 0):  # older Grafanas compare null as 0
             return options["result"]["text"]
     return value
 
