@@ -43,9 +43,12 @@ def test_a_firing_alert_is_shown_and_every_rule_can_be_evaluated(history):
     def now():
         return Dashboard(history.prometheus, "federation", time.time())
 
-    rows = wait_until("an alert fires", lambda: now()["Firing alerts"])
-    assert ("FedwardJobFailingRepeatedly", "crashing") in [(row["Alert"], row.get("Job")) for row in rows]
-    assert now()["Alerts"] >= 1
+    def listed():
+        return [(row["Alert"], row.get("Job")) for row in now()["Firing alerts"]]
+
+    # Each is awaited, because a scrape that times out on a busy machine resolves the alert for a moment.
+    wait_until("the alert is listed", listed, is_it=lambda rows: ("FedwardJobFailingRepeatedly", "crashing") in rows)
+    wait_until("it is counted", lambda: now()["Alerts"], is_it=lambda count: count not in (0, "No data"))
     wait_until("the rules are recorded", lambda: history.prometheus.query("fedward:hub_rules:loaded", time.time()))
     wait_until("every rule was evaluated", lambda: set(history.prometheus.rules().values()) == {"ok"})
 
