@@ -9,7 +9,6 @@ import typer
 
 from fedward_cli.errors import FAILED
 from fedward_cli.installation import require
-from fedward_protocol.kept_models import MODEL
 
 
 def register(app: typer.Typer) -> None:
@@ -51,6 +50,7 @@ def predict(
     from fedward_cli.prediction.model import open_model
     from fedward_cli.prediction.options import Options
     from fedward_cli.tasks import commands_of
+    from fedward_protocol.kept_models import MODEL
 
     trained = open_model(model)
     if trained.is_adapted:
