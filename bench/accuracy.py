@@ -21,7 +21,7 @@ import numpy as np
 
 from bench import Row
 from fedward_imaging.datasets.dataset import load
-from fedward_imaging.datasets.layouts import Case, find_cases
+from fedward_imaging.datasets.discovery.layouts import Case, find_cases
 from fedward_protocol.plan import Plan
 
 SHARES = {"north": 124, "south": 51, "east": 29, "west": 15}

@@ -33,7 +33,7 @@ from bench.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
 from bench.paper import SHARING, read_plan
 from fedward_cli.results import OWN_MODELS
 from fedward_imaging.datasets.dataset import case_patients, divide
-from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.pretrained import RESNET_18

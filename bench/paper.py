@@ -22,7 +22,7 @@ from bench.accuracy import FEDWARD, TEST_SHARE, cpu_seconds, with_patients
 from bench.paper_report import Outcome, mean_dice, write_figure, write_table
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.dataset import case_patients, divide, read_case
-from fedward_imaging.datasets.layouts import find_cases, wanted_channels
+from fedward_imaging.datasets.discovery.layouts import find_cases, wanted_channels
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network

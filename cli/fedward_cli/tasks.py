@@ -80,7 +80,7 @@ def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
 
 
 def _describe_segmentation(plan: Plan, _: Thresholds) -> TaskRecords:
-    from fedward_imaging.datasets.layouts import region_names
+    from fedward_imaging.datasets.discovery.layouts import region_names
 
     record = Segmentation(
         regions=region_names(plan.data),

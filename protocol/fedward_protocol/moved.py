@@ -33,6 +33,19 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_cli.view": "fedward_cli.terminal.view",
     "fedward_cli.yaml_text": "fedward_cli.jobs.yaml_text",
     "fedward_imaging.allocation": "fedward_imaging.training.allocation",
+    "fedward_imaging.datasets.brats": "fedward_imaging.datasets.discovery.brats",
+    "fedward_imaging.datasets.checks": "fedward_imaging.datasets.voxels.checks",
+    "fedward_imaging.datasets.colours": "fedward_imaging.datasets.voxels.colours",
+    "fedward_imaging.datasets.label_maps": "fedward_imaging.datasets.voxels.label_maps",
+    "fedward_imaging.datasets.layouts": "fedward_imaging.datasets.discovery.layouts",
+    "fedward_imaging.datasets.listed": "fedward_imaging.datasets.discovery.listed",
+    "fedward_imaging.datasets.masks": "fedward_imaging.datasets.discovery.masks",
+    "fedward_imaging.datasets.notices": "fedward_imaging.datasets.splits.notices",
+    "fedward_imaging.datasets.patients": "fedward_imaging.datasets.splits.patients",
+    "fedward_imaging.datasets.scans": "fedward_imaging.datasets.voxels.scans",
+    "fedward_imaging.datasets.split": "fedward_imaging.datasets.splits.split",
+    "fedward_imaging.datasets.split_files": "fedward_imaging.datasets.splits.split_files",
+    "fedward_imaging.datasets.unlabelled": "fedward_imaging.datasets.discovery.unlabelled",
     "fedward_imaging.device": "fedward_imaging.training.device",
     "fedward_imaging.evaluation": "fedward_imaging.segmentation",
     "fedward_imaging.evaluation.scores": "fedward_imaging.segmentation.scores",
@@ -45,7 +58,13 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.segmentation.layers": "fedward_imaging.training.layers",
     "fedward_imaging.segmentation.prediction.plausibility": "fedward_imaging.training.plausibility",
     "fedward_imaging.statistics": "fedward_imaging.survey.statistics",
+    "fedward_node.gateway.privacy": (
+        "fedward_node.gateway.accounting",
+        "fedward_node.gateway.keys",
+        "fedward_node.gateway.ledger",
+    ),
     "fedward_node.trainer.datasets": "fedward_imaging.datasets",
+    "fedward_node.trainer.datasets.layouts": "fedward_imaging.datasets.discovery.layouts",
     "fedward_node.trainer.programs.device": "fedward_imaging.training.device",
     "fedward_node.trainer.programs.preprocessing": "fedward_imaging.segmentation.preprocessing",
     "fedward_node.trainer.programs.scores": "fedward_imaging.segmentation.scores",
@@ -62,15 +81,10 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_protocol.shown_metrics": "fedward_protocol.scores.shown_metrics",
     "fedward_protocol.statistics": "fedward_protocol.datasets.statistics",
     "fedward_protocol.summaries": "fedward_protocol.scores.summaries",
-    "fedward_node.gateway.privacy": (
-        "fedward_node.gateway.accounting",
-        "fedward_node.gateway.keys",
-        "fedward_node.gateway.ledger",
-    ),
 }
 """Each released module with its place today, or with the modules into which it was split.
 
-The row of a package also covers the modules in it.
+The row of a package also covers those of its modules that have no row of their own.
 """
 
 
@@ -101,11 +115,16 @@ class _Importer:
         # Python skips the frames of importlib, so the warning names the line with the import.
         warnings.warn(f"{name} has moved; import {' or '.join(places)}", DeprecationWarning, stacklevel=2)
         found = [importlib.import_module(place) for place in places]
-        if len(found) == 1:
+        # Through an alias, `from package import module` would skip the module's own row.
+        is_scattered = any(each.startswith(f"{name}.") for each in MOVED)
+        if len(found) == 1 and not is_scattered:
             sys.modules[name] = found[0]
             return
+        if is_scattered:
+            module.__path__ = []
         for each in found:
-            vars(module).update({key: value for key, value in vars(each).items() if not key.startswith("_")})
+            public = {key: value for key, value in vars(each).items() if not key.startswith("_")}
+            vars(module).update({key: value for key, value in public.items() if f"{name}.{key}" not in MOVED})
 
 
 def install() -> None:

@@ -11,8 +11,8 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.notices import Notice
 from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
 from fedward_protocol.datasets.classes import Wanted, class_name

@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice
-from fedward_imaging.datasets.classified import find_classified
-from fedward_imaging.datasets.label_table import TABLE
-from fedward_imaging.datasets.patients import with_common_patients
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.splits.patients import with_common_patients
+from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.survey.classes import class_notices, count_classes
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import compare_classes

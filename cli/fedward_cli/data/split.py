@@ -16,12 +16,12 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
-from fedward_imaging.datasets.checks import with_common_dimensions
 from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
-from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
-from fedward_imaging.datasets.notices import notices_of
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.split_files import follow_split_json
+from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
+from fedward_imaging.datasets.splits.notices import notices_of
+from fedward_imaging.datasets.splits.split_files import follow_split_json
+from fedward_imaging.datasets.voxels.checks import with_common_dimensions
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import find_folder, problems_of
 from fedward_protocol.datasets.enrolment import Enrolment

@@ -14,14 +14,14 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder
-from fedward_imaging.datasets.classified import find_classified
-from fedward_imaging.datasets.colours import COLOURS
-from fedward_imaging.datasets.columns import has_column
 from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
-from fedward_imaging.datasets.pairs import PAIRS_FORMAT
+from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.discovery.pairs import PAIRS_FORMAT
+from fedward_imaging.datasets.tables.columns import has_column
+from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
 

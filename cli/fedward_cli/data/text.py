@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 from fedward_cli.data.check import Report
 from fedward_cli.data.split import TEST, SplitResult
 from fedward_cli.errors import visible as visible
-from fedward_imaging.datasets.account import Account, Role
-from fedward_imaging.datasets.notices import Notice
+from fedward_imaging.datasets.discovery.account import Account, Role
+from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey
 from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
 from fedward_protocol.datasets.statistics import Statistics

@@ -21,7 +21,7 @@ from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_
 from fedward_protocol.reasons import RefusedError, describe
 
 if TYPE_CHECKING:
-    from fedward_imaging.datasets.notices import Notice
+    from fedward_imaging.datasets.splits.notices import Notice
 
 _MAX_THREADS = 4
 """Each holds a scan in memory."""
@@ -84,7 +84,7 @@ def opt_out_findings(job: JobFile) -> Iterator[Finding]:
 def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
     from fedward_imaging.datasets.cases import Notice
     from fedward_imaging.datasets.files import walk
-    from fedward_imaging.datasets.members import match_opt_outs, opt_out_notices
+    from fedward_imaging.datasets.splits.members import match_opt_outs, opt_out_notices
     from fedward_imaging.survey.site import find_folder
 
     if spec.model.bundle:

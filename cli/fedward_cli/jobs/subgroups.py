@@ -15,7 +15,7 @@ def subgroup_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
     """Yield the columns that a site's policy does not list, and what is wrong with its tables. No scan is read."""
     if not plan.evaluation.subgroups:
         return
-    from fedward_imaging.datasets.subgroups import read_subgroups  # slow: imports the readers of images
+    from fedward_imaging.datasets.tables.subgroups import read_subgroups  # slow: imports the readers of images
 
     for site in filter(job.policies.__contains__, plan.test_sites):
         allowed = allowance_of(plan, site, job.policies[site].spec).subgroups

@@ -17,10 +17,10 @@ from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
 from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
-from fedward_imaging.datasets.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.cases import Unused
-from fedward_imaging.datasets.layouts import Case, wanted_channels
-from fedward_imaging.datasets.unlabelled import find_scans, with_distinct_names
+from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
+from fedward_imaging.datasets.discovery.layouts import Case, wanted_channels
+from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names
 from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError

@@ -19,7 +19,7 @@ from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import first_file
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.unlabelled import with_distinct_names
+from fedward_imaging.datasets.discovery.unlabelled import with_distinct_names
 from fedward_protocol import classifier
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Target

@@ -20,9 +20,9 @@ from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case, T
 from fedward_imaging.datasets.dataset import Split
+from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.examples import Example, load_examples
-from fedward_imaging.datasets.layouts import wanted_channels
-from fedward_imaging.datasets.scans import Scan, read_images
+from fedward_imaging.datasets.voxels.scans import Scan, read_images
 from fedward_imaging.training.cache import Cache
 from fedward_protocol.plan import Plan
 

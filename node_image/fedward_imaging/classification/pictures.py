@@ -7,7 +7,7 @@ import torch
 from numpy.typing import NDArray
 from torch.nn import functional
 
-from fedward_imaging.datasets.scans import Images, Scan
+from fedward_imaging.datasets.voxels.scans import Images, Scan
 from fedward_imaging.training.plausibility import lacks_eight_bits
 from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
 from fedward_protocol.plan import Normalization, Plan

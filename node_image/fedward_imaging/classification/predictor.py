@@ -16,9 +16,9 @@ from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.layouts import wanted_channels
-from fedward_imaging.datasets.notices import FINDINGS
-from fedward_imaging.datasets.scans import read_images
+from fedward_imaging.datasets.discovery.layouts import wanted_channels
+from fedward_imaging.datasets.splits.notices import FINDINGS
+from fedward_imaging.datasets.voxels.scans import read_images
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.plausibility import unlike_training

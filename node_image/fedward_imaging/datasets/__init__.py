@@ -1,1 +1,1 @@
-"""Layouts of data sets, their checks and their split."""
+"""From a folder to checked and divided cases. `dataset` and `examples` are the entry points."""

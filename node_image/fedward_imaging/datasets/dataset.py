@@ -26,17 +26,17 @@ from fedward_imaging.datasets.cases import (
     T,
     Volume,
 )
-from fedward_imaging.datasets.checks import check, with_common_dimensions
-from fedward_imaging.datasets.classified import find_any
-from fedward_imaging.datasets.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
-from fedward_imaging.datasets.members import check_members, only_read, place_members, without_opt_outs
+from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
 from fedward_imaging.datasets.names import missing_channels, plain_channel
-from fedward_imaging.datasets.notices import notices_of
-from fedward_imaging.datasets.patients import case_patients, patients_of
 from fedward_imaging.datasets.regions import region_codes, undrawn_regions
-from fedward_imaging.datasets.scans import Scan, read_case, read_labels, read_scan
-from fedward_imaging.datasets.split import divide, split_cases
-from fedward_imaging.datasets.split_files import SPLIT
+from fedward_imaging.datasets.splits.members import check_members, only_read, place_members, without_opt_outs
+from fedward_imaging.datasets.splits.notices import notices_of
+from fedward_imaging.datasets.splits.patients import case_patients, patients_of
+from fedward_imaging.datasets.splits.split import divide, split_cases
+from fedward_imaging.datasets.splits.split_files import SPLIT
+from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
+from fedward_imaging.datasets.voxels.scans import Scan, read_case, read_labels, read_scan
 from fedward_imaging.io.grids import Affine
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Obstacle, Problem

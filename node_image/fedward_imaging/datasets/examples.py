@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Generic
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, T
-from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.dataset import Split, load_folder
-from fedward_imaging.datasets.scans import Scan
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
 

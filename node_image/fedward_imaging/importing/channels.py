@@ -6,9 +6,9 @@ import re
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from fedward_imaging.datasets.brats import BRATS_CHANNELS
-from fedward_imaging.datasets.colours import colour_index
+from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.names import is_ct, plain_channel
+from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.references import Images
 from fedward_imaging.dicom.series import Series

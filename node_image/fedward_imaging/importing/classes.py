@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
 
-from fedward_imaging.datasets import columns
-from fedward_imaging.datasets.label_table import TABLE, read_label_table, side_in
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.tables import Row, Table
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, side_in
+from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_imaging.importing.report import CannotImportError, Report
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose

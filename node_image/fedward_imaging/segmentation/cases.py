@@ -17,7 +17,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION
 from fedward_imaging.datasets.dataset import Scan, Split, load, read_case, region_codes, undrawn_regions
-from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
+from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_names, wanted_channels
 from fedward_imaging.segmentation.preparation import prepare
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.cache import Arrays, Cache

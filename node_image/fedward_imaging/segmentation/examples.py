@@ -10,7 +10,7 @@ import torch
 from numpy.typing import NDArray
 
 from fedward_imaging.datasets.dataset import load, read_case
-from fedward_imaging.datasets.layouts import Case, Folder, region_names, wanted_channels
+from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_names, wanted_channels
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network

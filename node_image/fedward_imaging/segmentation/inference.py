@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from fedward.gpu_memory import is_gpu_out_of_memory
 from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import largest_component
-from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare

@@ -11,7 +11,7 @@ import torch
 from monai.networks import nets
 
 from fedward.weights import read_weights
-from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.slice_network import SliceNetwork

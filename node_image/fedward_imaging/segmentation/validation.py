@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 import fedward
 from fedward.scores import CaseScores
-from fedward_imaging.datasets.layouts import region_names
+from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.excess import Excess

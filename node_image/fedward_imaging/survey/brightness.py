@@ -8,7 +8,7 @@ from itertools import combinations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.scans import Scan
+from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.comparison import Difference, listed
 from fedward_protocol.datasets.notices import NoticeCode
 

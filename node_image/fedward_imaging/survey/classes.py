@@ -10,12 +10,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice
-from fedward_imaging.datasets.classified import find_classified
 from fedward_imaging.datasets.description import find_description
+from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.files import walk
-from fedward_imaging.datasets.patients import with_common_patients
-from fedward_imaging.datasets.table_search import has_table
-from fedward_imaging.datasets.tables import is_table
+from fedward_imaging.datasets.splits.patients import with_common_patients
+from fedward_imaging.datasets.tables.table import is_table
+from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_protocol.datasets.classes import PRESENT, class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.notices import NoticeCode

@@ -9,7 +9,7 @@ from itertools import compress
 import numpy as np
 
 from fedward_imaging.datasets.cases import Notice, notice_about
-from fedward_imaging.datasets.layouts import Folder, is_ct
+from fedward_imaging.datasets.discovery.layouts import Folder, is_ct
 from fedward_imaging.survey.measurements import Channel, Measurement, Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
 from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, listed, per_axis

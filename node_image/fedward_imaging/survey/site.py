@@ -11,16 +11,16 @@ from typing import Any
 import numpy as np
 from pydantic import ValidationError
 
-from fedward_imaging.datasets.account import Account, account_of
-from fedward_imaging.datasets.brats import RELEASES
 from fedward_imaging.datasets.cases import TEST, notice_about
-from fedward_imaging.datasets.checks import with_common_dimensions
-from fedward_imaging.datasets.classified import find_any, find_classified
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
-from fedward_imaging.datasets.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
-from fedward_imaging.datasets.members import check_members, only_read, opt_out_notices
+from fedward_imaging.datasets.discovery.account import Account, account_of
+from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.discovery.classified import find_any, find_classified
+from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
 from fedward_imaging.datasets.names import missing_channels
-from fedward_imaging.datasets.notices import Notice, notices_of
+from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
+from fedward_imaging.datasets.splits.notices import Notice, notices_of
+from fedward_imaging.datasets.voxels.checks import with_common_dimensions
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
     Members,

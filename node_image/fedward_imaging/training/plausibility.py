@@ -8,8 +8,8 @@ from itertools import combinations
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.colours import colour_index
-from fedward_imaging.datasets.layouts import is_ct, wanted_channels
+from fedward_imaging.datasets.discovery.layouts import is_ct, wanted_channels
+from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.survey.measurements import Scale, scale_of
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of

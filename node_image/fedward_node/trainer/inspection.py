@@ -7,9 +7,9 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.classified import find_any
 from fedward_imaging.datasets.dataset import inspect
-from fedward_imaging.datasets.members import match_opt_outs
+from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.splits.members import match_opt_outs
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import (
     LONGEST_OPT_OUT_MESSAGE,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_imaging.datasets.layouts import BRATS_REGIONS, Folder
+from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Folder
 from fedward_protocol.datasets.label_values import paint_regions
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.plan import Data, LabelValue

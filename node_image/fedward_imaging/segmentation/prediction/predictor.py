@@ -11,9 +11,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.layouts import Case, region_names, wanted_channels
-from fedward_imaging.datasets.notices import FINDINGS
-from fedward_imaging.datasets.unlabelled import read_images
+from fedward_imaging.datasets.discovery.layouts import Case, region_names, wanted_channels
+from fedward_imaging.datasets.discovery.unlabelled import read_images
+from fedward_imaging.datasets.splits.notices import FINDINGS
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 import fedward
-from fedward_imaging.datasets.subgroups import read_subgroups
+from fedward_imaging.datasets.tables.subgroups import read_subgroups
 from fedward_protocol.plan import Plan
 
 _log = logging.getLogger(__name__)

@@ -13,7 +13,7 @@ from fedward_cli.prediction.dicom_results import as_files
 from fedward_imaging.classification.logistic import UNKNOWN, log_losses
 from fedward_imaging.datasets.cases import Case, Folder, Volume
 from fedward_imaging.datasets.examples import Example
-from fedward_imaging.datasets.scans import read_case, read_images
+from fedward_imaging.datasets.voxels.scans import read_case, read_images
 from fedward_protocol.reasons import RefusedError
 
 pytestmark = pytest.mark.torch

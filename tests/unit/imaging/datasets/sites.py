@@ -8,7 +8,7 @@ import numpy as np
 from PIL import Image
 
 from fedward_imaging.datasets.dataset import load, read_case, region_codes
-from fedward_imaging.datasets.layouts import find_cases, region_names
+from fedward_imaging.datasets.discovery.layouts import find_cases, region_names
 from fedward_protocol.plan import Data
 
 AFFINE = nibabel.affines.from_matvec(np.diag([-1.0, 2, 3]), (5, 6, 7))

@@ -9,8 +9,8 @@ import pytest
 from tests.unit.imaging.datasets.sites import NAMES, boxes, declare, entries, nnunet, noise, save, split_of, warnings_of
 
 from fedward_imaging.datasets.dataset import case_patients, inspect, load, patients_of
-from fedward_imaging.datasets.layouts import Case, find_cases, is_ct
-from fedward_imaging.datasets.patients import patient_notices
+from fedward_imaging.datasets.discovery.layouts import Case, find_cases, is_ct
+from fedward_imaging.datasets.splits.patients import patient_notices
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
@@ -186,7 +186,7 @@ def test_ct_is_recognised_by_its_names():
     assert not any(map(is_ct, ["OCT", "SPECT", "CBCT", "PET-CT", "duct", "T1c", "cT1", "CTV", ""]))
 
 
-@pytest.mark.parametrize(("module", "library"), [("layouts", "nibabel"), ("dataset", "SimpleITK")])
+@pytest.mark.parametrize(("module", "library"), [("discovery.layouts", "nibabel"), ("dataset", "SimpleITK")])
 def test_libraries_are_imported_only_where_needed(module, library):
     code = f"import sys, fedward_imaging.datasets.{module}; sys.exit({library!r} in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -9,7 +9,7 @@ from tests.unit.imaging.datasets.classified_sites import pictures, site, table, 
 from tests.unit.imaging.datasets.sites import declare
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.classified import find_any, find_classified
+from fedward_imaging.datasets.discovery.classified import find_any, find_classified
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError

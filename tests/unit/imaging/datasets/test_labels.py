@@ -23,7 +23,7 @@ from tests.unit.imaging.datasets.sites import (
 )
 
 from fedward_imaging.datasets.dataset import read_case, read_labels, read_scan, undrawn_regions
-from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 

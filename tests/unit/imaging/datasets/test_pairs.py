@@ -6,10 +6,10 @@ from PIL import Image
 from tests.unit.imaging.datasets.sites import declare, sizes_of, write
 
 from fedward_cli.data.split import split_dataset
-from fedward_imaging.datasets.classified import find_any, find_classified
-from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.datasets.discovery.classified import find_any, find_classified
+from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.unlabelled import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 

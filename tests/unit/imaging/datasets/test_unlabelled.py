@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from tests.unit.imaging.datasets.sites import declare, save
 
-from fedward_imaging.datasets.unlabelled import find_scans, read_images
+from fedward_imaging.datasets.discovery.unlabelled import find_scans, read_images
 from fedward_protocol.reasons import RefusedError
 
 

@@ -3,7 +3,7 @@
 import pytest
 from tests.unit.imaging.datasets.classified_sites import site
 
-from fedward_imaging.datasets.classified import find_classified
+from fedward_imaging.datasets.discovery.classified import find_classified
 
 PEOPLE = ["Meier", "Meier", "Khan", "Khan"]
 SIDES = ["train", "train", "val", "val"]

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from tests.unit.node.trainer import brats_folders as folders
 
 from fedward_imaging.datasets.dataset import divide, inspect, load, patients_of, region_codes
-from fedward_imaging.datasets.layouts import Case, find_cases
+from fedward_imaging.datasets.discovery.layouts import Case, find_cases
 from fedward_node.trainer.main import EXIT_REFUSED, main
 from fedward_protocol.datasets.inspection import LONGEST_REPORT, Inspection, Obstacle, Problem
 from fedward_protocol.plan import Data

@@ -1,0 +1,1 @@
+"""Find the cases of a folder: its layout, its scans, and their masks or classes."""

@@ -1,0 +1,193 @@
+"""Account for every file of a folder: it is a scan, a mask, a table, a declaration, or unused.
+
+An account names files and columns, so it stays at the site.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Container, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Folder, Unused
+from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets.discovery.unlabelled import scan_files
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.splits.patients import describe_patients
+from fedward_imaging.datasets.splits.split_files import SPLIT, SPLIT_FILES
+from fedward_imaging.datasets.tables.table import is_table
+from fedward_imaging.io.formats import ending_of, is_unread_image
+from fedward_imaging.io.reading import companions
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.plan import Data
+
+_EXAMPLES = 3
+_MOST_NAMES_IN_PLACE = 3
+
+
+class Role(StrEnum):
+    """What a file is read as."""
+
+    SCAN = "scans"
+    MASK = "masks"
+    TABLE = "tables"
+    DECLARATION = "declarations"
+    OPT_OUTS = "opt-outs"
+    UNUSED = "unused"
+
+
+@dataclass(frozen=True, slots=True)
+class FileGroup:
+    """Files with one role.
+
+    Attributes:
+        why: for unused files, the reason.
+        place: a pattern that covers their paths, such as images/*.png.
+        examples: the first paths.
+    """
+
+    role: Role
+    why: str
+    count: int
+    place: str
+    examples: tuple[str, ...]
+
+    def __str__(self) -> str:
+        if self.role is Role.UNUSED:
+            more = f" and {self.count - len(self.examples)} more" if self.count > len(self.examples) else ""
+            return f"{self.count} file{'' if self.count == 1 else 's'} {self.why}: {', '.join(self.examples)}{more}"
+        if self.role in (Role.SCAN, Role.MASK):
+            return f"{self.count} {self.role.removesuffix('s')} file{'' if self.count == 1 else 's'} ({self.place})"
+        return listed(self.examples)
+
+
+@dataclass(frozen=True, slots=True)
+class Account:
+    """How a folder was understood. Each file is in one group.
+
+    Attributes:
+        sources: where the "classes", the "patients" and the "split" come from.
+        columns: those of the table of labels, by what they are read as.
+    """
+
+    files: tuple[FileGroup, ...]
+    sources: Mapping[str, str] = field(default_factory=dict)
+    columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def groups(self, role: Role) -> list[FileGroup]:
+        """Return the groups with a role; only unused files have several."""
+        return [group for group in self.files if group.role is role]
+
+    def line(self) -> str:
+        """Return the account in one line."""
+        files = ", ".join(str(group) for group in self.files if group.role in (Role.SCAN, Role.MASK))
+        parts = [files, *(f"{topic}: {source}" for topic, source in self.sources.items())]
+        if unused := self.groups(Role.UNUSED):
+            parts.append("unused: " + listed(f"{group.count} {group.why}" for group in unused))
+        return "; ".join(parts)
+
+
+def account_of(folder: Folder, data: Data) -> Account:
+    """Account for the files and columns of a data set, as a job with this section reads it."""
+    root = folder.root
+    assert root is not None
+    files, _ = walk(root)
+    uses: dict[Path, Role | str] = dict(folder.unused)
+    uses |= dict.fromkeys(_files_of(folder.test_cases), Unused.TEST)
+    uses |= dict.fromkeys(_files_of(filter(folder.is_unclassified, folder.cases)), Unused.NO_CLASS)
+    uses |= _uses_of([case for case in folder.cases if not folder.is_unclassified(case)])
+    uses |= {table.path: Role.TABLE for table in folder.tables}
+    places = {root, folder.description.parent if folder.description else root}
+    for path in files:
+        if path not in uses and may_be_opt_out_list(path.relative_to(root)):
+            uses[path] = Role.OPT_OUTS
+        elif path.parent in places and (path == folder.description or path.name in SPLIT_FILES):
+            is_followed = path == folder.description or path.name in folder.sources.get("split", "")
+            if is_followed or path == root / SPLIT:
+                uses.setdefault(path, Role.DECLARATION)
+    sources = {"patients": describe_patients(folder, data), "split": f"from {SPLIT}"}
+    if not (root / SPLIT).exists():
+        sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "drawn by patient"
+    if "classes" in folder.sources:
+        sources = {"classes": f"from {folder.sources['classes']}"} | sources
+    return Account(_groups(root, files, uses), sources, folder.columns)
+
+
+def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = ()) -> Account:
+    """Account for the files that are given for prediction.
+
+    Args:
+        inputs: files and folders, as `find_scans` takes them.
+        cases: the scans that it has found in them.
+        dicom: resolved paths of the files to leave out, because their series are accounted for instead.
+    """
+    files = []
+    for given in inputs:
+        files += walk(given.resolve())[0] if given.is_dir() else [given.parent.resolve() / given.name]
+    files = [path for path in dict.fromkeys(files) if path.resolve() not in dicom]
+    if not files:
+        return Account(())
+    folders = [given.resolve() if given.is_dir() else given.parent.resolve() for given in inputs]
+    uses = {path: Role.DECLARATION for path in files if path.name == DESCRIPTION} | _uses_of(cases)
+    return Account(_groups(Path(os.path.commonpath(folders)), files, uses))
+
+
+def _files_of(cases: Iterable[Case]) -> list[Path]:
+    return [path for case in cases for path in case.files]
+
+
+def _uses_of(cases: Sequence[Case]) -> dict[Path, Role]:
+    uses = dict.fromkeys(_files_of(cases), Role.MASK)
+    uses |= {path: Role.SCAN for case in cases for path in case.image_files}
+    for path, role in list(uses.items()):
+        with suppress(OSError):  # reported when the case is read
+            uses |= dict.fromkeys(companions(path), role)
+    return uses
+
+
+def _groups(root: Path, files: Sequence[Path], uses: Mapping[Path, Role | str]) -> tuple[FileGroup, ...]:
+    unexplained = [path for path in files if path not in uses]
+    scans = set(scan_files(root, unexplained))
+    members = defaultdict(list)
+    for path in files:
+        use = uses.get(path) or _why_unused(path, is_scan=path in scans)
+        key = (use, "") if isinstance(use, Role) else (Role.UNUSED, str(use))
+        members[key].append(path.parts[len(root.parts) :])
+    groups = [
+        FileGroup(role, why, len(paths), _place(paths), tuple("/".join(parts) for parts in paths[:_EXAMPLES]))
+        for (role, why), paths in members.items()
+    ]
+    return tuple(sorted(groups, key=lambda group: (list(Role).index(group.role), -group.count)))
+
+
+def _why_unused(path: Path, *, is_scan: bool) -> Unused:
+    if ending_of(path.name):
+        return Unused.NO_CASE if is_scan else Unused.MASK
+    if is_unread_image(path.name):
+        return Unused.FORMAT
+    return Unused.TABLE if is_table(path) else Unused.OTHER
+
+
+def _place(paths: Sequence[tuple[str, ...]]) -> str:
+    """Return a pattern such as {benign,malignant}/*.png."""
+    if len(paths) == 1:
+        return "/".join(paths[0])
+    depth = min(map(len, paths)) - 1
+    levels = [_choice({parts[level] for parts in paths}) for level in range(depth)]
+    if any(len(parts) - 1 > depth for parts in paths):
+        levels.append("**")
+    names = [parts[-1] for parts in paths]
+    endings = {name[len(stem_of(name)) :] if ending_of(name) else Path(name).suffix for name in names}
+    return "/".join([*levels, f"*{_choice(endings).strip('*')}"])
+
+
+def _choice(names: set[str]) -> str:
+    if len(names) > _MOST_NAMES_IN_PLACE:
+        return "*"
+    return "{" + ",".join(sorted(names)) + "}" if len(names) > 1 else min(names)

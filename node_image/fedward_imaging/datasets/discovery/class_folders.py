@@ -1,0 +1,145 @@
+"""Give scans the class of the folder that they lie in: [SPLIT/]CLASS/[PATIENT/]FILE, or as the names show."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from functools import lru_cache
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, OF_IMAGES, are_parts
+from fedward_imaging.datasets.splits.split_files import side_named, side_within
+from fedward_imaging.datasets.tables.columns import class_in
+from fedward_imaging.datasets.words import differ_only_in_numbers, folder_words, folders_of
+from fedward_protocol.datasets.classes import class_name
+
+_UNLABELLED = re.compile(r"unlabell?ed", re.IGNORECASE)
+_FEW_CLASSES = 5
+
+_Folders = list[str]
+
+
+def with_folder_classes(
+    root: Path, scans: Sequence[Case], target: str, classes: Sequence[str], description: Description
+) -> list[Case]:
+    """Return the scans with their class, and their side and patient if folders give them too.
+
+    Args:
+        root: the data set's folder.
+        scans: all.
+        target: the name of what the folders give.
+        classes: those of the job, if it lists them.
+        description: may name the folders that are classes.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if two levels of folders may be the classes.
+    """
+    declared = set(map(class_name, description.class_folders))
+    paths = [list(folders_of(root, scan.files[0])) if scan.files else [] for scan in scans]
+    sides = [
+        next(filter(None, (_side_of(name) for name in path if class_name(name) not in declared)), None)
+        for path in paths
+    ]
+    paths = [[name for name in path if class_name(name) in declared or not _is_container(name)] for path in paths]
+    if declared:
+        levels = [
+            next((level for level, name in enumerate(path) if class_name(name) in declared), len(path))
+            for path in paths
+        ]
+        if all(level == len(path) for level, path in zip(levels, paths, strict=True)):
+            raise invalid('has "classFolders" in which no scan lies; give the names of the folders of classes')
+    else:
+        paths, outer_sides = _without_outer_folders(paths, classes)
+        sides = [side or outer for side, outer in zip(sides, outer_sides, strict=True)]
+        levels = [_class_level(paths, classes)] * len(paths)
+    patients = _patients(paths, levels, is_plain=not declared and not any(levels))
+    cases = []
+    for scan, path, level, side, patient in zip(scans, paths, levels, sides, patients, strict=True):
+        name = class_in(path[level]) if level < len(path) and not _UNLABELLED.fullmatch(path[level]) else None
+        cases.append(
+            replace(
+                scan,
+                classes={target: name} if name else {},
+                patient=scan.patient or patient,
+                side=side or scan.side,
+                aliases=(patient,) if patient else (),
+            )
+        )
+    return cases
+
+
+@lru_cache(maxsize=4096)
+def _is_container(name: str) -> bool:
+    """Return whether a folder's name says only that it holds images, or those of a side, as train_images does."""
+    words = folder_words(name)
+    is_plain = all(side_named(word) or OF_IMAGES.fullmatch(word) or word == "set" for word in words)
+    return bool(side_named(name) or OF_IMAGES.fullmatch(name) or (len(words) > 1 and is_plain))
+
+
+def _side_of(name: str) -> str | None:
+    return side_within(name) if _is_container(name) and not OF_IMAGES.fullmatch(name) else None
+
+
+def _without_outer_folders(
+    paths: Sequence[_Folders], classes: Sequence[str]
+) -> tuple[list[_Folders], list[str | None]]:
+    """Remove the one folder of an unpacked archive, and those of folds, parts and sides. Return these sides too."""
+    sides: list[str | None] = [None] * len(paths)
+    while names := sorted({path[0] for path in paths if path}):
+        is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)
+        are_sides = len({side_within(name) for name in names} - {None}) == len(names) > 1
+        are_classes = not set(map(class_name, classes)).isdisjoint(map(class_name, names))
+        if not (is_archive or (not are_classes and (are_sides or (len(names) > 1 and are_parts(names))))):
+            break
+        if are_sides:
+            sides = [side_within(path[0]) if path else side for path, side in zip(paths, sides, strict=True)]
+        paths = [path[1:] for path in paths]
+    return list(paths), sides
+
+
+def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:
+    """Return 0, or 1 if the same few names recur inside the first folders and these are no classes."""
+    pairs = {(path[0], path[1]) for path in paths if len(path) > 1}
+    outer = sorted({first for first, _ in pairs})
+    inner = Counter(second for _, second in pairs)
+    # Each patient may have scans of only one class.
+    recur = len(outer) > 1 and len(inner) > 1 and 2 * sum(count > 1 for count in inner.values()) > len(inner)
+    if not recur:
+        return 0
+    wanted = set(map(class_name, classes))
+    for level, names in enumerate((outer, inner)):
+        if not wanted.isdisjoint(map(class_name, names)):
+            return level
+    are_many_in_few = len(inner) >= MANY_PATIENTS > len(outer)
+    if _are_numbered_patients(inner) and (are_many_in_few or not differ_only_in_numbers(outer)):
+        return 0
+    if differ_only_in_numbers(outer) and len(outer) >= MANY_PATIENTS > len(inner):
+        return 1
+    choices = [setting("classFolders", sorted(names)) for names in (outer, inner) if len(names) <= 4 * MANY_PATIENTS]
+    raise competing("the folders of two levels may be the classes", choices or [setting("classFolders", ["NAME"])])
+
+
+def _are_numbered_patients(names: Collection[str]) -> bool:
+    """Return whether folders are like P1 and P2, or too many numbers to be classes."""
+    return differ_only_in_numbers(names) and (len(names) > _FEW_CLASSES or all(name[0].isalpha() for name in names))
+
+
+def _patients(paths: Sequence[_Folders], levels: Sequence[int], *, is_plain: bool) -> list[str | None]:
+    """Return the folders inside the classes or, if there are many numbered ones, those around them."""
+    inside = [path[level + 1] if len(path) > level + 1 else None for path, level in zip(paths, levels, strict=True)]
+    around = [path[level - 1] if 0 < level < len(path) else None for path, level in zip(paths, levels, strict=True)]
+    names = set(filter(None, around))
+    if len(names) >= MANY_PATIENTS and differ_only_in_numbers(names) and not are_parts(sorted(names)):
+        return around
+    by_class = defaultdict(set)
+    for path, level, name in zip(paths, levels, inside, strict=True):
+        if name:
+            by_class[path[level]].add(name)
+    are_several = any(len(each) > 1 for each in by_class.values())
+    are_own = len(set().union(*by_class.values())) == sum(map(len, by_class.values()))
+    return inside if are_several and (is_plain or are_own) else [None] * len(paths)

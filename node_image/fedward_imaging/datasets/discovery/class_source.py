@@ -1,0 +1,141 @@
+"""Decide whether a table or the folders give the classes.
+
+A table that dataset.json names decides, and so does labels.csv. Any other outranks the folders if it names the scans
+and has a target's column, unless it only repeats what the folders say.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
+from fedward_imaging.datasets.refusals import ExplainedError, explain, setting
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import TABLE, NoScanNamedError, check_header, layout_of
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Table
+from fedward_imaging.datasets.tables.table_reading import Reading, check_allowed, has_targets, read_classes
+from fedward_imaging.datasets.tables.table_search import Candidates, one_reading
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, Wanted, class_name
+from fedward_protocol.reasons import Reason, RefusedError
+
+FOLDER_TARGET = "class"
+"""The name of what folders give, unless a job names it."""
+
+
+def from_tables(
+    candidates: Candidates, index: RowIndex, folder: Folder, wanted: Wanted, description: Description
+) -> Reading | None:
+    """Return what the tables say, or None if the folders give the classes.
+
+    Raises:
+        RefusedError: a table decides and cannot be followed, or several compete.
+    """
+    if candidates.are_chosen:
+        return read_classes(candidates.tables, index, wanted, description)
+    if not candidates.tables or description.class_folders:
+        return None
+    by_folder: Sequence[Case] = ()
+    with suppress(RefusedError):
+        by_folder = _in_folders(folder, wanted or {FOLDER_TARGET: ()}, description)
+    if by_folder and not wanted:
+        return None
+    naming = [table for table in candidates.tables if _names_scans(table, index, description)]
+    fitting = [table for table in naming if has_targets(table, wanted)]
+    if by_folder:
+        return _unless_repeated(fitting, index, wanted, description, by_folder) if fitting else None
+    if fitting:
+        return read_classes(one_reading(index.root, fitting, list(wanted), description), index, wanted, description)
+    # Nothing fits, so the table that comes closest gives the most helpful refusal.
+    closest = naming or [table for table in candidates.tables if wanted and has_targets(table, wanted)]
+    if closest and wanted and not _has_ambiguous_folders(folder, wanted, description):
+        return read_classes(closest[:1], index, wanted, description)
+    return None
+
+
+def from_folders(folder: Folder, wanted: Wanted, description: Description) -> Folder:
+    """Return the folder with the classes, patients and sides that its sub-folders give.
+
+    Raises:
+        RefusedError: LABEL_MISSING if they are no classes, or DATASET_FORMAT_UNKNOWN if two levels may be.
+    """
+    check_allowed(wanted, {}, description)
+    cases = _in_folders(folder, wanted, description)
+    found = replace(folder, cases=tuple(cases)).with_source("classes", "the folders")
+    if any(case.patient != scan.patient for case, scan in zip(cases, folder.cases, strict=True)):
+        found = found.with_source("patients", "the folders")
+    if any(case.side != scan.side for case, scan in zip(cases, folder.cases, strict=True)):
+        found = found.with_source("split", "the folders")
+    return found
+
+
+def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> list[Case]:
+    assert folder.root is not None
+    target, *others = wanted
+    cases = with_folder_classes(folder.root, folder.cases, target, wanted[target], description)
+    sizes = Counter(class_name(case.classes[target]) for case in cases if case.classes)
+    # CASE/ct.nii.gz has a folder for each case.
+    are_classes = 0 < len(sizes) <= MOST_CLASSES and (max(sizes.values()) > 1 or bool(wanted[target]))
+    if not are_classes or max(map(len, sizes)) > LONGEST_NAME:
+        detail = f'the folder has no {TABLE}, and no folder for each class; add a {TABLE} with "image" and "{target}"'
+        raise RefusedError(Reason.LABEL_MISSING, detail)
+    if others:
+        detail = f"folders give one target, and the job has {len(wanted)}; add a {TABLE} with a column for each"
+        raise RefusedError(Reason.LABEL_MISSING, detail)
+    return cases
+
+
+def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Description) -> bool:
+    try:
+        _in_folders(folder, wanted, description)
+    except RefusedError as refused:
+        return isinstance(refused, ExplainedError)
+    return False
+
+
+def _names_scans(table: Table, index: RowIndex, description: Description) -> bool:
+    """A table that is ambiguous about its scans names some too."""
+    try:
+        check_header(table, index)
+        layout_of(table, index, [], description)
+    except (NoScanNamedError, columns.ColumnMissingError):
+        return False
+    except RefusedError:
+        return any(index.find(cell) for row in table.rows for cell in row.cells)
+    return True
+
+
+def _unless_repeated(
+    tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description, by_folder: Sequence[Case]
+) -> Reading | None:
+    """Return what the tables say, unless they have the classes of the folders."""
+    [target] = wanted
+    folders = sorted({case.classes[target] for case in by_folder if case.classes})
+    try:
+        reading = read_classes(one_reading(index.root, tables, [target], description), index, wanted, description)
+    except RefusedError as refused:
+        cells = {class_name(cell) for table in tables for row in table.rows for cell in row.cells}
+        if cells.issuperset(map(class_name, folders)) and len(folders) > 1:
+            return None
+        explanation = (
+            f"{explain(refused)}, or take the classes from the folders with {setting('classFolders', folders)}"
+        )
+        raise ExplainedError(refused.reason, refused.detail, explanation) from None
+    pairs = {
+        (class_name(case.classes[target]), class_name(other.classes.get(target, "")))
+        for case, other in zip(reading.cases, by_folder, strict=False)
+        if target in case.classes
+    }
+    own, theirs = ({pair[side] for pair in pairs} for side in (0, 1))
+    is_same = all(first == second for first, second in pairs)
+    # Other names for the same classes, such as 0 and 1, count only if the job asks for them.
+    is_renamed = (
+        len(pairs) == len(own) == len(theirs) == len(folders) > 1 and own.isdisjoint(theirs) and "" not in theirs
+    )
+    is_asked = not own.isdisjoint(map(class_name, wanted[target]))
+    return None if pairs and (is_same or (is_renamed and not is_asked)) else reading

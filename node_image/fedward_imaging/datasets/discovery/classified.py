@@ -1,0 +1,242 @@
+"""Find the cases of a data set for classification: scans with a table of labels, or in one folder for each class."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, Case, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
+from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET, from_folders, from_tables
+from fedward_imaging.datasets.discovery.layouts import detect_layout, find_cases
+from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, without_numbered_masks
+from fedward_imaging.datasets.discovery.pairing import without_masks
+from fedward_imaging.datasets.discovery.pairs import PAIRS_FORMAT, have_sizes_of_scans
+from fedward_imaging.datasets.discovery.unlabelled import (
+    are_perhaps_frames,
+    chosen_scans,
+    group_scans,
+    guess_channels,
+    scan_files,
+)
+from fedward_imaging.datasets.files import count_kinds, walk
+from fedward_imaging.datasets.refusals import ExplainedError, setting
+from fedward_imaging.datasets.splits.patients import with_common_patients, with_patients
+from fedward_imaging.datasets.splits.split_files import with_open_validation, with_sides
+from fedward_imaging.datasets.tables.label_table import TABLE
+from fedward_imaging.datasets.tables.other_tables import with_other_tables, with_unread_lists
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Table
+from fedward_imaging.datasets.tables.table_search import find_tables, has_table
+from fedward_imaging.datasets.voxels.colours import with_colours
+from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+TABLE_FORMAT = "table"
+FOLDERS_FORMAT = "folders"
+
+_FEWEST_IN_UNASKED_FOLDER = 5
+"""On average. Smaller folders are rather patients than classes."""
+
+
+def find_classified(root: Path, targets: Wanted | None = None, layout: str = "auto") -> Folder:
+    """Find a folder's scans with their classes, without reading masks. A case may have no class at all.
+
+    Args:
+        root: the data set's folder.
+        targets: by default those that dataset.json declares, or every column that could be one.
+        layout: `data.format`.
+
+    Raises:
+        RefusedError: as `find_cases`, or LABEL_MISSING or LABEL_CONVENTION if no case has a class of the job.
+    """
+    files, unopened = walk(root)
+    description = find_description(root, files)
+    wanted = targets or dict.fromkeys(description.targets, ())
+    candidates = find_tables(root, files, description, list(wanted))
+    folder, extras = _find_scans(root, description, files, layout, candidates.tables)
+    scans = folder.cases
+    if reading := from_tables(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
+        wanted = reading.wanted
+        cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
+        folder = replace(reading.record_in(folder), format=TABLE_FORMAT, is_table_chosen=candidates.are_chosen)
+        folder = replace(folder, cases=tuple(cases))
+    else:
+        wanted = wanted or {FOLDER_TARGET: ()}
+        folder = replace(from_folders(folder, wanted, description), format=FOLDERS_FORMAT)
+    folder = with_other_tables(folder, candidates, wanted, description)
+    cases, notices = _with_wanted_classes(folder.cases, wanted)
+    folder = replace(
+        folder,
+        cases=tuple(sorted(with_common_patients(with_open_validation(cases), scans), key=lambda case: case.name)),
+        unopened=unopened,
+        notices=folder.notices + notices,
+        targets=tuple(wanted),
+        declared_targets=description.targets,
+    )
+    return with_unread_lists(folder, files)
+
+
+def find_any(root: Path, layout: str = "auto") -> Folder:
+    """Find the cases to segment or, in a folder without masks, those to classify.
+
+    Raises:
+        RefusedError: the error of the table of labels if there is one, else that of `find_cases`.
+    """
+    try:
+        folder = find_cases(root, layout)
+    except RefusedError as refused:
+        if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(root, layout, refused)):
+            return classified
+        raise
+    if folder.format == PAIRS_FORMAT:
+        return _rather_classified(folder, root) or folder
+    if any(case.label or case.masks for case in folder.cases):
+        return folder
+    return _unasked(root, layout) or folder
+
+
+def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
+    """Return the cases to classify, if the folder is evidently meant for that.
+
+    Args:
+        root: the data set's folder.
+        layout: `data.format`.
+        refusal: why it cannot be segmented. Of two refusals, the one with an explanation says more.
+    """
+    if has_table(walk(root)[0]):
+        return find_classified(root, None, layout)
+    has_masks = isinstance(refusal, ExplainedError)
+    try:
+        folder = find_classified(root, None, layout)
+    except RefusedError as refused:
+        if refusal and not has_masks and isinstance(refused, ExplainedError):
+            raise
+        return None
+    if folder.table:
+        return None if has_masks and not folder.is_table_chosen else folder
+    return folder if folder.declared_targets or _has_evident_classes(folder, has_masks=has_masks) else None
+
+
+def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
+    classes = {name for case in folder.cases for name in case.classes.values()}
+    if not 1 < len(classes) <= len(folder.cases) / _FEWEST_IN_UNASKED_FOLDER:
+        return False
+    # Beside masks, folders may also hold patients, or versions of the same scans.
+    are_numbered = all(any(map(str.isdecimal, name)) for name in classes)
+    are_versions = 2 * len({path.name for case in folder.cases for path in case.files}) <= len(folder.cases)
+    return not (has_masks and (are_numbered or are_versions))
+
+
+def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
+    """Return the cases to classify if the data set is set up for that, and its masks do not serve the same cases."""
+    description = find_description(root, walk(root)[0])
+    if description.labels or description.mask_names:
+        return None
+    try:
+        folder = find_classified(root)
+    except RefusedError:
+        return None
+    is_evident = folder.is_table_chosen if folder.table else _has_evident_classes(folder, has_masks=True)
+    if not is_evident and not folder.declared_targets:
+        return None
+    classified = {(case.image_files, case.patient, case.side) for case in folder.cases if case.classes}
+    drawn = {(case.image_files, case.patient, case.side) for case in pairs.cases if case.label}
+    return None if classified == drawn and have_sizes_of_scans(pairs) else folder
+
+
+def _find_scans(
+    root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
+) -> tuple[Folder, list[Case]]:
+    """Return the scans of the folder's layout, and further ones that count only if a table names them."""
+    # The layouts for segmentation name cases, channels and patients; their labels do not matter here.
+    known = None
+    with suppress(UnnamedMasksError):
+        known = detect_layout(replace(description, document={"labels": {}} | description.document), files, layout)
+    if known and known.format not in LISTED_FORMATS and not any(case.label or case.masks for case in known.cases):
+        known = None
+    scans = [replace(case, label=None, masks={}) for case in known.cases if case.images] if known else []
+    images = without_numbered_masks(scan_files(root, files))
+    if known and scans:
+        tested = [replace(case, label=None, masks={}, side=TEST) for case in known.test_cases if case.images]
+        used = {path for case in (*known.cases, *known.test_cases) for path in case.files}
+        others = group_scans([path for path in images if path not in used], known.channels)
+        folder = Folder(known.format, tuple(scans), known.channels, {}, test_cases=(*tested, *others), root=root)
+        folder = replace(folder, unused={path: Unused.MASK for case in known.cases for path in case.files})
+    elif images:
+        folder = _loose_scans(root, description, images, tables)
+    else:
+        detail = (
+            f"no scan found among {count_kinds(files)}; expected pictures or volumes with a {TABLE}, or in one folder "
+            "for each class. For DICOM, run `fedward data import` first"
+        )
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    folder = with_patients(with_colours(folder), description)
+    extras = with_colours(replace(folder, cases=folder.test_cases, channels=known.channels)).cases if known else ()
+    folder = replace(
+        with_sides(folder, description),
+        test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
+        description=description.folder / DESCRIPTION if description.document else None,
+    )
+    return folder, list(extras)
+
+
+def _loose_scans(root: Path, description: Description, images: Sequence[Path], tables: Sequence[Table]) -> Folder:
+    """Group the images of a folder that has no known layout into scans, without the masks among them."""
+    # A declared channel may hold a mask, such as the outline of a lesion.
+    scans = list(images) if len(description.channels) > 1 else without_masks(root, images)
+    masks = dict.fromkeys(set(images).difference(scans), Unused.MASK)
+    scans = chosen_scans(root, scans, description)
+    named = [cell for table in tables for row in table.rows for cell in row.cells]
+    channels = tuple(description.channels.values()) or guess_channels(scans, named)
+    cases = group_scans(scans, channels)
+    notices = notice_about(
+        [case.name for case in cases] if not description.channels and are_perhaps_frames(cases) else [],
+        NoticeCode.CHANNELS_ASSUMED,
+        f"numbered pictures are read as the {len(channels)} channels of one scan, but may be frames or slices",
+        'If they are channels, name each under "channel_names" in dataset.json. To make each picture a case, add:',
+        setting("channel_names", ["image"]),
+    )
+    return Folder(TABLE_FORMAT, tuple(cases), channels, {}, root=root, notices=notices, unused=masks)
+
+
+def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Case], tuple[Notice, ...]]:
+    """Spell classes as the job does, or else as most cases do. A class that the job lacks counts as unknown."""
+    spellings = {target: _spellings(cases, target, classes) for target, classes in wanted.items()}
+    notices: tuple[Notice, ...] = ()
+    for target, known in spellings.items():
+        given = [case for case in cases if target in case.classes]
+        foreign = [case.name for case in given if class_name(case.classes[target]) not in known]
+        if given and len(foreign) == len(given):
+            detail = f'no case has one of the job\'s classes of "{target}": {", ".join(wanted[target])}'
+            raise RefusedError(Reason.LABEL_CONVENTION, f"{detail}; use these names at every site")
+        message = f'cases have a class of "{target}" that the job does not name, which counts as unknown'
+        remedy = "Correct its spelling, or add the class to data.targets."
+        notices += notice_about(foreign, NoticeCode.CLASS_NOT_IN_JOB, message, remedy)
+    notices += notice_about(
+        [case.name for case in cases if not case.classes],
+        NoticeCode.CLASS_UNKNOWN,
+        "scans have no class, and are left out",
+        "If their classes are known, add them to the table, or move the scans into the folders of their classes.",
+    )
+    spelt = []
+    for case in cases:
+        names = {target: spellings[target].get(class_name(name)) for target, name in case.classes.items()}
+        spelt.append(replace(case, classes={target: name for target, name in names.items() if name}))
+    if not any(case.classes for case in spelt):
+        detail = f"no scan has a class of {', '.join(wanted)}; fill in the column, or choose another target"
+        raise RefusedError(Reason.LABEL_MISSING, detail)
+    return spelt, notices
+
+
+def _spellings(cases: Sequence[Case], target: str, classes: Sequence[str]) -> dict[str, str]:
+    if classes:
+        return {class_name(name): name for name in classes}
+    counts: dict[str, Counter[str]] = defaultdict(Counter)
+    for name in sorted(case.classes[target] for case in cases if target in case.classes):
+        counts[class_name(name)][name] += 1
+    return {key: count.most_common(1)[0][0] for key, count in counts.items()}

@@ -1,0 +1,165 @@
+"""Detect a folder's layout and find its cases. Importing this module needs no image library."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Labels, Notice, Volume, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Description, find_description, invalid
+from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
+from fedward_imaging.datasets.discovery.listed import find_listed
+from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
+from fedward_imaging.datasets.files import count_kinds, versions, walk
+from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
+from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
+from fedward_imaging.datasets.splits.patients import with_patients
+from fedward_imaging.datasets.splits.split_files import with_sides, with_test_scans
+from fedward_imaging.datasets.voxels.colours import with_colours
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+__all__ = [
+    "BRATS_CHANNELS",
+    "BRATS_REGIONS",
+    "Case",
+    "Folder",
+    "Labels",
+    "Volume",
+    "channel_name",
+    "find_cases",
+    "is_ct",
+    "normal_name",
+    "region_names",
+    "walk",
+    "wanted_channels",
+]
+
+
+def find_cases(root: Path, wanted: str = "auto") -> Folder:
+    """Find a folder's cases and what their labels mean.
+
+    Args:
+        root: the data set's folder.
+        wanted: `data.format`.
+
+    Raises:
+        RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, DATASET_FORMAT_UNKNOWN with what was found instead, or
+            MALFORMED for a split that cannot be followed.
+    """
+    files, unopened = walk(root)
+    # Converted data sets below a BraTS release do not describe it.
+    description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
+    folder = _detect_with_pairs(root, description, files, wanted)
+    if folder is None or not folder.cases:
+        raise _nothing_found(root, files, wanted)
+    if description.background and folder.labels == description.labels:
+        folder = replace(folder, cases=tuple(_with_background(case, description.background) for case in folder.cases))
+    class_order = description.class_order if folder.labels == description.labels else ()
+    folder = replace(
+        folder,
+        cases=tuple(sorted(folder.cases, key=lambda case: case.name)),
+        unopened=unopened,
+        undrawn=_undrawn(description, folder.labels),
+        label_values=painting_order(folder.labels, class_order),
+        declares_order=bool(class_order),
+        overlapping=share_values(folder.labels) or any(map(has_layers, folder.cases)),
+        missing_is_empty=description.missing_is_empty,
+        root=root,
+        description=description.folder / DESCRIPTION if description.document else None,
+        notices=folder.notices + _stored_twice(folder, files) + _not_applied(folder, description),
+    )
+    folder = check_masks(folder)
+    folder = with_colours(folder)
+    folder = with_test_scans(folder, description)
+    folder = with_patients(folder, description)
+    return with_sides(folder, description)
+
+
+def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
+    """Return the cases of the first layout that fits the files, before patients and sides are set."""
+    listed = None if wanted in RELEASES else find_listed(description, files)
+    if listed or wanted in LISTED_FORMATS:
+        return listed
+    # A dataset.json with channels describes a conversion, which may number the labels differently.
+    brats = find_brats(files, wanted, {} if description.channels else description.labels)
+    if wanted in RELEASES or (brats and any(case.label for case in brats.cases)):
+        return brats
+    return find_masks(description, files) or brats
+
+
+def _detect_with_pairs(root: Path, description: Description, files: list[Path], wanted: str) -> Folder | None:
+    """Look for scans beside masks if no other layout finds any labels."""
+    from fedward_imaging.datasets.discovery.pairs import find_pairs  # layouts are imported without image libraries
+
+    if wanted != "auto":
+        return detect_layout(description, files, wanted)
+    if description.mask_names:
+        return find_pairs(root, description, files)
+    try:
+        folder = detect_layout(description, files, wanted)
+    except UnnamedMasksError:
+        if pairs := find_pairs(root, description, files):
+            return pairs
+        raise
+    if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
+        return folder
+    return find_pairs(root, description, files) or folder
+
+
+def _with_background(case: Case, background: int) -> Case:
+    return replace(case, label=replace(case.label, background=background)) if case.label else case
+
+
+def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
+    description = find_description(root, files)
+    other = detect_layout(description, files, "auto")
+    if other is not None and other.cases:
+        detail = f"data.format is {wanted}, but the folder is laid out as {other.format}; set it to auto"
+    elif description.folder / DESCRIPTION in files and not description.channels:
+        return invalid(NEEDED)
+    else:
+        detail = (
+            f"no case found among {count_kinds(files)}; expected a dataset.json with imagesTr and labelsTr (Decathlon, "
+            "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, CASE-t1c.nii.gz, "
+            "... (BraTS), or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
+            "To classify, name a target. For DICOM, run `fedward data import` first. "
+            "For a program that reads its own data, set format: files"
+        )
+    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+
+
+def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:
+    spellings = {label_name(name): name for name in labels}
+    undrawn = set()
+    for name in description.undrawn:
+        if label_name(name) not in spellings:
+            raise invalid(f'lists {name[:64]!r} as "undrawn", which is no label; correct it, or add it to "labels"')
+        undrawn.add(name if name in labels else spellings[label_name(name)])
+    return tuple(name for name in labels if name in undrawn)
+
+
+def _stored_twice(folder: Folder, files: list[Path]) -> tuple[Notice, ...]:
+    used = {path for case in folder.cases for path in case.files}
+    doubles = {path for group in versions(files) if not used.issuperset(group) for path in group}
+    return notice_about(
+        [case.name for case in folder.cases if not doubles.isdisjoint(case.files)],
+        NoticeCode.CASES_REPEATED,
+        "cases have a file under two endings, of which one is read: the declared one, else .nii.gz",
+        "Remove the outdated file.",
+    )
+
+
+def _not_applied(folder: Folder, description: Description) -> tuple[Notice, ...]:
+    if folder.format in LISTED_FORMATS:
+        return ()
+    keys = [key for key in ("numTraining", "numValidation", "file_ending") if description.document.get(key)]
+    if description.labels and description.labels != folder.labels:
+        keys.append("labels")
+    if not keys:
+        return ()
+    message = f"the folder is read as {folder.format}, without these fields of dataset.json: {', '.join(keys)}"
+    remedy = 'Remove them, or give "modality", "labels" and "training" and set data.format to auto.'
+    return (Notice(NoticeCode.FIELDS_NOT_APPLIED, len(keys), message, remedy),)

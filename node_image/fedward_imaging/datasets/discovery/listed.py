@@ -1,0 +1,296 @@
+"""Find the cases of a dataset.json: the layouts of the Medical Segmentation Decathlon and nnU-Net."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import (
+    TEST,
+    TRAINING,
+    VALIDATION,
+    Case,
+    Folder,
+    Labels,
+    Notice,
+    Volume,
+    notice_about,
+)
+from fedward_imaging.datasets.description import NEEDED, TEST_KEYS, VALIDATION_KEYS, Description, invalid, whole_number
+from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.discovery.masks import with_masks
+from fedward_imaging.datasets.files import count_kinds, names_by_path, versions
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.io.formats import NIFTI, PICTURES, SEGMENTS, ending_of, same_format
+from fedward_protocol.datasets.notices import NoticeCode
+
+_DECATHLON_TASK01: Labels = {"oedema": frozenset({1}), "core": frozenset({2}), "enhancing": frozenset({3})}
+_NNUNET_READERS = re.compile(r"(Nibabel|SimpleITK)IO(WithReorient)?|NaturalImage2DIO|Tiff3DIO")
+"""These leave the stored values as they are, as our reader does."""
+
+
+class _Files:
+    """Image files by their path without ending, since files listed as .nii.gz are often unpacked."""
+
+    def __init__(self, description: Description, files: Sequence[Path]) -> None:
+        self.description = description
+        self.by_stem: dict[str, list[Path]] = defaultdict(list)
+        self.by_folder: dict[str, list[Path]] = defaultdict(list)
+        for group in versions(files):
+            stem = self.stem(str(group[0].absolute()))
+            self.by_stem[stem] += group
+            self.by_folder[stem.rpartition("/")[0]].append(group[0])
+
+    def stem(self, listed: str) -> str:
+        """Return one spelling of a path, relative to dataset.json."""
+        return stem_of(os.path.relpath(self._path(listed), self.description.folder))
+
+    def find(self, listed: str, suffix: str = "") -> Path | None:
+        """Return the file with the listed ending, else the declared one, else any."""
+        ending = ending_of(listed) or self.description.ending
+        found = self.by_stem.get(self.stem(listed) + suffix, [])
+        if ending_of(listed):
+            # A scan and its segments often have one stem, and neither stands in for the other.
+            alike = [path for path in found if (ending_of(path.name) in SEGMENTS) == (ending in SEGMENTS)]
+            found = alike if ending in SEGMENTS else alike or found
+        if found:
+            return min(found, key=lambda path: ending_of(path.name) != ending)
+        is_elsewhere = ending_of(listed) and not suffix and os.access(self._path(listed), os.F_OK)
+        return self._path(listed) if is_elsewhere else None
+
+    def has_labels(self, stem: str) -> bool:
+        """Return whether there is a label map or a folder of masks."""
+        return stem in self.by_stem or stem in self.by_folder
+
+    def _path(self, listed: str) -> Path:
+        return self.description.folder / listed.replace("\\", "/").replace("\0", "")
+
+
+def find_listed(description: Description, paths: Sequence[Path]) -> Folder | None:
+    """Return the cases that dataset.json lists or that lie in imagesTr; None if there are none."""
+    if not description.channels:
+        return None
+    document = description.document
+    files = _Files(description, paths)
+    training = _training_entries(files)
+    if not training:
+        return None
+    validation = _entries(document, VALIDATION_KEYS)
+    test = _entries(document, TEST_KEYS)
+    if not any("label" in entry for entry in validation):
+        # Challenges list validation scans whose labels they withhold.
+        test += validation
+        validation = []
+    if "training" not in document and not isinstance(document.get("dataset"), dict):
+        held_out = {_identity(files, entry) for entry in validation + test}
+        training = [entry for entry in training if _identity(files, entry) not in held_out]
+    entries = _with_sides(description, training, validation)
+    _check_one_side_each(files, entries, test)
+    cases, repeated = _distinct_cases(files, entries)
+    test_cases = tuple(_case(files, entry) for entry in test)
+    notices = (
+        *notice_about(repeated, NoticeCode.CASES_REPEATED, "cases are listed twice and count once", "List each once."),
+        *_count_notices(document, len(training), len(validation)),
+        *_reader_notices(document),
+        *_unused_notices(files, [*cases, *test_cases]),
+    )
+    layout = "nnunet" if "channel_names" in document else "decathlon"
+    channels = tuple(description.channels.values())
+    return Folder(layout, tuple(cases), channels, _labels(description), test_cases=test_cases, notices=notices)
+
+
+def _labels(description: Description) -> Labels:
+    if "labels" in description.document:
+        return description.labels
+    if "modality" in description.document and set(description.channels.values()) == set(BRATS_CHANNELS):
+        return _DECATHLON_TASK01
+    raise invalid(NEEDED)
+
+
+def _training_entries(files: _Files) -> list[dict[str, Any]]:
+    document = files.description.document
+    if isinstance(document.get("dataset"), dict):  # nnU-Net's way to name files that lie elsewhere
+        return [_entry(entry, "dataset") | {"name": name} for name, entry in document["dataset"].items()]
+    if "training" in document:
+        return _entries(document, ["training"])
+    return [{"image": stem, "label": _label_stem(stem)} for stem in _stems_in_images_tr(files)]
+
+
+def _entries(document: dict[str, Any], keys: Sequence[str]) -> list[dict[str, Any]]:
+    entries = []
+    for key in keys:
+        listed = document.get(key) or []
+        if not isinstance(listed, list):
+            raise invalid(f'must give "{key}" as a list of {{"image": PATH, "label": PATH}}')
+        entries += [_entry(entry, key) for entry in listed]
+    return entries
+
+
+def _entry(given: Any, key: str) -> dict[str, Any]:
+    if not isinstance(given, dict):
+        given = {"image": given}
+    image = given.get("image", given.get("images"))
+    label = given.get("label") or ""
+    paths = image if isinstance(image, list) else [image]
+    if not image or not all(isinstance(path, str) for path in [*paths, label]):
+        raise invalid(f'must give each case in "{key}" as {{"image": PATH, "label": PATH}}')
+    entry = {"image": image, "fold": given.get("fold")}
+    return entry | {"label": label} if label else entry
+
+
+def _label_stem(stem: str) -> str:
+    return stem.replace("imagesTr/", "labelsTr/", 1)
+
+
+def _stems_in_images_tr(files: _Files) -> list[str]:
+    found = [(stem, path) for stem, group in files.by_stem.items() if stem.startswith("imagesTr/") for path in group]
+    ending = files.description.ending
+    stems = {stem for stem, path in found if same_format(ending_of(path.name), ending or NIFTI[0])}
+    if found and ending and not stems:
+        kinds = count_kinds(path for _, path in found)
+        raise invalid(f'has the "file_ending" {ending}, but imagesTr holds {kinds}; correct it')
+    groups = defaultdict(list)
+    for stem in sorted(stems or dict(found)):
+        groups[re.sub(r"_\d{4}$", "", stem)].append(stem)
+    cases = []
+    for case, members in groups.items():
+        # In scan_0017 with a label map of that name, the digits number the case and not a channel.
+        channels = {f"{case}_{number:04}" for number in files.description.channels}
+        numbers_cases = any(files.has_labels(_label_stem(stem)) for stem in set(members) - channels - {case})
+        cases += members if numbers_cases else [case]
+    return cases
+
+
+def _with_sides(
+    description: Description, training: list[dict[str, Any]], validation: list[dict[str, Any]]
+) -> list[tuple[dict[str, Any], str | None]]:
+    if description.fold is not None and any(entry.get("fold") is not None for entry in training):
+        folds = [whole_number(entry["fold"], "fold") for entry in training]
+        if description.fold not in folds:
+            raise invalid('has a "validationFold" that no case belongs to; choose another')
+        pairs = list(zip(training, folds, strict=True))
+        validation = validation + [entry for entry, fold in pairs if fold == description.fold]
+        training = [entry for entry, fold in pairs if fold != description.fold]
+    side = TRAINING if validation else None
+    return [*((entry, side) for entry in training), *((entry, VALIDATION) for entry in validation)]
+
+
+def _first_image(entry: dict[str, Any]) -> str:
+    return str(entry["image"][0] if isinstance(entry["image"], list) else entry["image"])
+
+
+def _identity(files: _Files, entry: dict[str, Any]) -> str:
+    return files.stem(_first_image(entry)).removesuffix("_0000")
+
+
+def _check_one_side_each(
+    files: _Files, entries: list[tuple[dict[str, Any], str | None]], test: list[dict[str, Any]]
+) -> None:
+    """Refuse a case that is trained on and held out. Some data sets test on their validation cases."""
+    sides: dict[str, set[str | None]] = defaultdict(set)
+    for entry, side in [*entries, *((entry, TEST) for entry in test)]:
+        sides[_identity(files, entry)].add(side)
+    if any(len(own) > 1 and own != {VALIDATION, TEST} for own in sides.values()):
+        raise invalid("lists a case for training and also for validation or test; keep it in one list")
+
+
+def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | None]]) -> tuple[list[Case], list[str]]:
+    """Return each case once, and the names of those that are listed again."""
+    cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
+    repeated = []
+    for entry, side in entries:
+        case = replace(_case(files, entry), side=side)
+        key = (_identity(files, entry), case.files)
+        if key in cases:
+            repeated.append(case.name)
+        else:
+            cases[key] = case
+    paths = [files.description.folder / identity for identity, _ in cases]
+    return _with_telling_names(list(cases.values()), paths), repeated
+
+
+def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
+    """Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1."""
+    names = {case.name for case in cases}
+    is_on_two_sides = len({(case.name, case.side) for case in cases}) > len(names)
+    are_all_equal = len(names) == 1 and len(cases) > 1
+    if not is_on_two_sides and not are_all_equal:
+        return cases
+    return [replace(case, name=name) for case, name in zip(cases, names_by_path(paths), strict=True)]
+
+
+def _case(files: _Files, entry: dict[str, Any]) -> Case:
+    name = entry.get("name") or files.stem(_first_image(entry)).rpartition("/")[2]
+    case = Case(name, _images(files, entry["image"]), None)
+    if "label" not in entry:
+        return case
+    if path := files.find(entry["label"]) or files.find(entry["label"], "_0000"):
+        return replace(case, label=Volume(path))
+    return with_masks(case, files.by_folder.get(files.stem(entry["label"]), []))
+
+
+def _images(files: _Files, listed: str | list[str]) -> dict[str, Volume]:
+    channels = files.description.channels
+    if isinstance(listed, list) and len(listed) > 1:
+        if len(listed) > len(channels):
+            raise invalid(f"lists {len(listed)} images for a case, but names {len(channels)} channels; name each")
+        paths = zip(channels.values(), map(files.find, listed), strict=False)
+        return {channel: Volume(path) for channel, path in paths if path}
+    image = listed if isinstance(listed, str) else listed[0]
+    numbered = {number: path for number in channels if (path := files.find(image, f"_{number:04}"))}
+    whole = files.find(image)
+    # nnU-Net keeps the three channels of a colour picture in CASE_0000.
+    if len(channels) > 1 and list(numbered) == [0] and ending_of(numbered[0].name) in PICTURES:
+        whole = numbered.pop(0)
+    volumes = {}
+    for number, channel in channels.items():
+        if number in numbered:
+            volumes[channel] = Volume(numbered[number])
+        elif whole:
+            volumes[channel] = Volume(whole, number, max(channels) + 1)
+    return volumes
+
+
+def _count_notices(document: dict[str, Any], training: int, validation: int) -> list[Notice]:
+    # Some data sets count their validation cases among the training cases.
+    counts = {"numTraining": (training, training + validation)}
+    if validation:
+        counts["numValidation"] = (validation, validation)
+    notices = []
+    for key, accepted in counts.items():
+        stated = str(document.get(key, accepted[0])).strip().removesuffix(".0")
+        if stated not in map(str, accepted):
+            number = stated if stated.isdecimal() else "no number"
+            message = f'"{key}" in dataset.json is {number}, but there are {accepted[0]} cases'
+            remedy = "Check that all files were copied, or correct the number."
+            notices.append(Notice(NoticeCode.CASE_COUNT_DIFFERS, 1, message, remedy))
+    return notices
+
+
+def _reader_notices(document: dict[str, Any]) -> list[Notice]:
+    reader = document.get("overwrite_image_reader_writer")
+    if not reader or _NNUNET_READERS.fullmatch(str(reader)):
+        return []
+    message = '"overwrite_image_reader_writer" names a custom reader, which is not run; files are read by their ending'
+    remedy = "If that reader changes values or axes, convert the files with it. Then remove the field."
+    return [Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)]
+
+
+def _unused_notices(files: _Files, cases: list[Case]) -> tuple[Notice, ...]:
+    used = {path for case in cases for path in case.files}
+    unused = [
+        stem
+        for stem, group in files.by_stem.items()
+        if stem.startswith(("imagesTr/", "labelsTr/")) and used.isdisjoint(group)
+    ]
+    return notice_about(
+        unused,
+        NoticeCode.FILES_UNUSED,
+        "files in imagesTr or labelsTr belong to no case",
+        'Check their names against the lists, channels and "file_ending" of dataset.json.',
+    )

@@ -1,0 +1,132 @@
+"""Tell masks from scans by their values. Of files that are named alike, only a few are read."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+from typing import Any, TypeVar
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.voxels.label_maps import distinct_values, is_almost_black_and_white
+from fedward_imaging.datasets.words import Words, path_words, pieces_of
+from fedward_imaging.io.formats import ending_of
+from fedward_imaging.io.reading import read_file
+from fedward_protocol.reasons import RefusedError
+
+_FEW_VALUES = 4
+"""An image with no more is a mask."""
+_MOST_VALUES = 128
+_MOST_EDGES = 0.3
+"""An image with more values is a mask only if at most this share of its drawn voxels lies at an edge."""
+_COMMON = 0.04
+"""Share of the files from which a word describes a kind of file, and not a case."""
+_MOST_KINDS = 256
+_SAMPLE = 24
+_VOTES = 2
+_MOST_VOXELS = 1 << 20
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """What an image file holds.
+
+    Attributes:
+        values: those of a mask, with 255 for the white of a picture that is almost black and white; None for a scan.
+    """
+
+    values: frozenset[int] | None
+    shape: tuple[int, ...]
+    is_raster: bool
+
+    @property
+    def is_blank(self) -> bool:
+        return self.values is not None and len(self.values) == 1
+
+
+def mask_kinds(root: Path, images: Sequence[Path]) -> list[list[Path]]:
+    """Return the groups of files, named alike, that hold masks. There are none unless some file has a drawing."""
+    kinds = sorted(kinds_of(root, images), key=len, reverse=True)[:_MOST_KINDS]
+    if len(kinds) < 2:
+        return []
+    verdicts = [_holds_masks(kind) for kind in kinds]
+    return [kind for kind, verdict in zip(kinds, verdicts, strict=True) if verdict is not False and any(verdicts)]
+
+
+def kinds_of(root: Path, images: Sequence[Path]) -> list[list[Path]]:
+    """Group files whose paths differ only in numbers and rare words."""
+    names = [[_pieces(words) for words in path_words(root, path)] for path in images]
+    counts = Counter(piece for folders, stem in names for piece in {*folders, *stem})
+    fewest = max(2, _COMMON * len(images))
+    common = {piece for piece, count in counts.items() if count >= fewest and not piece.isdecimal()}
+    kinds = defaultdict(list)
+    for path, parts in zip(images, names, strict=True):
+        pattern = tuple(tuple(piece if piece in common else "" for piece in part) for part in parts)
+        kinds[pattern, ending_of(path.name)].append(path)
+    return list(kinds.values())
+
+
+def evenly(items: Sequence[T], count: int) -> Sequence[T]:
+    """Return at most `count` items, spread over all."""
+    return items[:: math.ceil(len(items) / count)] if items else items
+
+
+def content_of(path: Path, *, as_labels: bool = False) -> Content | None:
+    """Read an image, or a label map, whose palette gives indices and not colours. None if it cannot be read."""
+    try:
+        status = path.stat()
+        return _content(path, (status.st_ino, status.st_mtime_ns, status.st_size), as_labels)
+    except (OSError, RefusedError):  # reported when the case is checked
+        return None
+
+
+@lru_cache(maxsize=1024)
+def _content(path: Path, _version: tuple[int, int, int], as_labels: bool) -> Content:
+    file = read_file(path, frozenset(range(256)) if as_labels else None)
+    values = file.values.max(axis=3) if file.is_colour else file.values[..., 0]
+    if file.is_raster and is_almost_black_and_white(values):
+        return Content(frozenset({0, 255}), values.shape, is_raster=True)
+    return Content(_labels_in(values), values.shape, file.is_raster)
+
+
+def _labels_in(values: NDArray[Any]) -> frozenset[int] | None:
+    # Sorting all voxels of a scan would take longer than reading it.
+    sample = values.ravel(order="K")[:: math.ceil(values.size / _MOST_VOXELS)]
+    if len(np.unique(sample)) > _MOST_VALUES or not np.isfinite(values).all():
+        return None
+    whole = np.rint(values) if values.dtype.kind == "f" else values
+    if whole is not values and not np.allclose(whole, values, atol=1e-3):
+        return None
+    distinct = distinct_values(whole)
+    return distinct if len(distinct) <= _FEW_VALUES or _has_areas(whole) else None
+
+
+def _has_areas(values: NDArray[Any]) -> bool:
+    edges = max(np.count_nonzero(values[1:] != values[:-1]), np.count_nonzero(values[:, 1:] != values[:, :-1]))
+    return bool(edges <= _MOST_EDGES * np.count_nonzero(values != values.min()))
+
+
+def _holds_masks(kind: Sequence[Path]) -> bool | None:
+    """Return what the first files with any content agree on; None if all are blank, as the masks of healthy cases."""
+    votes: Counter[bool] = Counter()
+    has_blanks = False
+    for path in evenly(kind, _SAMPLE):
+        content = content_of(path)
+        if content and content.is_blank:
+            has_blanks = True
+        elif content:
+            votes[content.values is not None] += 1
+        if _VOTES in votes.values():
+            break
+    return None if has_blanks and not votes else votes[True] > votes[False]
+
+
+def _pieces(words: Words) -> list[str]:
+    return [piece for word in words for piece in pieces_of(word)]

@@ -1,0 +1,118 @@
+"""Find the scan of each mask by their names.
+
+A mask and its scan have equal paths apart from the words that mark all masks or all scans, whichever those are:
+`images/1.png` and `Ground Truth/1.png`, `1.png` and `1_tumour.png`, `volume-1.nii` and `segmentation-1.nii`.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_imaging.datasets.discovery.mask_content import mask_kinds
+from fedward_imaging.datasets.words import Words, path_words, pieces_of
+
+_MARKS_SIDE = 0.1
+"""Share of the scans, or of one set of masks, from which a word that the others lack marks them."""
+_MARKS_SET = 0.02
+"""Share of all masks from which such a word sets them apart, as those of a second organ or observer."""
+
+_Name = tuple[Words, Words]
+"""The words of a file's folders, and of its own name."""
+
+
+def find_partners(root: Path, scans: Sequence[Path], masks: Sequence[Path]) -> dict[Path, list[int]]:
+    """Return the positions of the scans that fit each mask. Masks that fit none are left out."""
+    scan_names = [path_words(root, path) for path in scans]
+    mask_names = {path: path_words(root, path) for path in masks}
+    partners: dict[Path, list[int]] = {}
+    for members in _sets(mask_names, _vocabulary(folders + stem for folders, stem in scan_names)):
+        found = _match(scan_names, [mask_names[path] for path in members])
+        partners |= {path: positions for path, positions in zip(members, found, strict=True) if positions}
+    return partners
+
+
+def without_masks(root: Path, images: Sequence[Path]) -> list[Path]:
+    """Leave out the images that hold masks and are named after the others."""
+    kinds = mask_kinds(root, images)
+    suspects = {path for kind in kinds for path in kind}
+    scans = [path for path in images if path not in suspects]
+    if not suspects or not scans:
+        return list(images)
+    masks = sorted(suspects)
+    paired = find_partners(root, scans, masks).keys()
+    left_out = {path for kind in kinds if 2 * sum(path in paired for path in kind) >= len(kind) for path in kind}
+    return [path for path in images if path not in left_out]
+
+
+def _vocabulary(names: Iterable[Words]) -> set[str]:
+    return {piece for words in names for word in words for piece in (word, *pieces_of(word))}
+
+
+def _count_letters(names: Iterable[Words]) -> Counter[str]:
+    """Count the names that have each piece, other than numbers."""
+    pieces = ({piece for word in words for piece in pieces_of(word)} for words in names)
+    return Counter(piece for each in pieces for piece in each if not piece.isdecimal())
+
+
+def _sets(masks: dict[Path, _Name], of_scans: set[str]) -> list[list[Path]]:
+    """Group masks by the words that no scan has, since each set may follow its own convention."""
+    names = {path: folders + stem for path, (folders, stem) in masks.items()}
+    fewest = max(3, _MARKS_SET * len(masks))
+    marks = {piece for piece, count in _count_letters(names.values()).items() if count >= fewest} - of_scans
+    sets = defaultdict(list)
+    for path, words in names.items():
+        sets[frozenset(marks.intersection(_vocabulary([words])))].append(path)
+    return list(sets.values())
+
+
+@dataclass(frozen=True, slots=True)
+class _Marks:
+    """The words and pieces of words that many names on one side have, and none on the other."""
+
+    marks: frozenset[str]
+
+    @classmethod
+    def of(cls, own: Sequence[Words], other: Sequence[Words]) -> _Marks:
+        # A word with a number must be in most names, or it could be a patient's.
+        words = Counter(word for each in own for word in set(each))
+        marks = {word for word, count in words.items() if count > max(1, len(own) / 2)}
+        marks |= {piece for piece, count in _count_letters(own).items() if count >= max(2, _MARKS_SIDE * len(own))}
+        return cls(frozenset(marks - _vocabulary(other)))
+
+    def remove(self, words: Words) -> Words:
+        pieces = (piece for word in words if word not in self.marks for piece in pieces_of(word))
+        return tuple(piece for piece in pieces if piece not in self.marks)
+
+
+def _match(scans: Sequence[_Name], masks: Sequence[_Name]) -> list[list[int]]:
+    """Match by folders and name or, if the masks' folders do not mirror the scans', by name alone."""
+    scan_folders, scan_stems = zip(*scans, strict=True)
+    mask_folders, mask_stems = zip(*masks, strict=True)
+    of_scan_folders, of_scans = _Marks.of(scan_folders, mask_folders), _Marks.of(scan_stems, mask_stems)
+    of_mask_folders, of_masks = _Marks.of(mask_folders, scan_folders), _Marks.of(mask_stems, scan_stems)
+    by_path = defaultdict(list)
+    by_name = defaultdict(list)
+    for position, (folders, stem) in enumerate(scans):
+        name = of_scans.remove(stem)
+        by_path[of_scan_folders.remove(folders), name].append(position)
+        by_name[name].append(position)
+    known = _vocabulary(scan_stems)
+    exact = []
+    loose = []
+    for folders, stem in masks:
+        place = of_mask_folders.remove(folders)
+        names = [of_masks.remove(words) for words in _without_suffixes(stem, known)]
+        exact.append(next((by_path[place, name] for name in names if (place, name) in by_path), []))
+        loose.append(next((by_name[name] for name in names if name and name in by_name), []))
+    return exact if 2 * sum(map(bool, exact)) >= len(masks) else loose
+
+
+def _without_suffixes(stem: Words, of_scans: set[str]) -> Iterator[Words]:
+    """Yield a mask's name, and then what precedes each word that no scan has, as in 1_mask_2."""
+    yield stem
+    for end in range(len(stem) - 1, 0, -1):
+        if any(not piece.isdecimal() and piece not in of_scans for piece in pieces_of(stem[end])):
+            yield stem[:end]

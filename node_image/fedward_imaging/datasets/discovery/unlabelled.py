@@ -1,0 +1,239 @@
+"""Find the scans to apply a model to."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
+from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
+from fedward_imaging.datasets.discovery.pairing import without_masks
+from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
+from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
+from fedward_imaging.datasets.voxels.colours import colour_index
+from fedward_imaging.datasets.voxels.scans import Images, read_images
+from fedward_imaging.datasets.words import folders_of, mentions
+from fedward_imaging.io.formats import PICTURES, ending_of, same_format
+from fedward_protocol.datasets.channels import channel_name
+from fedward_protocol.reasons import Reason, RefusedError
+
+__all__ = ["Images", "find_scans", "read_images", "with_distinct_names"]
+
+_LABEL_FOLDERS = frozenset({*MASK_FOLDERS, "labelstr", "labelsts", "labelsva"})
+_MODALITIES = (*BRATS_CHANNELS, "ct", "pet", "suv", "adc", "dwi")
+_BIDS_EXTRAS = frozenset({"derivatives", "sourcedata"})
+_USUAL_CHANNELS = 4
+_MOST_CHANNELS = 16
+
+_Part = tuple[int | str | None, Path]
+"""A file, with the number or name of the channel at the end of its name."""
+
+
+def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
+    """Group files into scans with distinct names.
+
+    A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
+    volumes of a file follow a dataset.json in their folder or the one above, else the order of `channels`.
+
+    Args:
+        inputs: files, and folders that are searched at any depth, without the labels in them.
+        channels: the model's.
+
+    Raises:
+        RefusedError: DATASET_EMPTY if an input is missing or has no image.
+    """
+    found = _scans(_image_files(inputs), channels)
+    if len(inputs) == 1 and inputs[0].is_file():
+        # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
+        found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
+    return with_distinct_names(found)
+
+
+def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:
+    """Group image files into scans with distinct names, as `find_scans` does."""
+    return with_distinct_names(_scans(without_unpacked(files), channels))
+
+
+def scan_files(folder: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the images among a folder's files, without the labels."""
+    images = []
+    for path in files:
+        folders = map(str.lower, folders_of(folder, path))
+        if ending_of(path.name) and not is_label_file(path) and _LABEL_FOLDERS.isdisjoint(folders):
+            images.append(path)
+    return images
+
+
+def chosen_scans(root: Path, images: Sequence[Path], description: Description) -> list[Path]:
+    """Return the images that dataset.json chooses or, of a BIDS data set, those that are not derived from others."""
+    if description.scan_names:
+        chosen = [path for path in images if any(mentions(root, path, text) for text in description.scan_names)]
+        if not chosen:
+            raise invalid('has "scanNames" that are in the path of no scan; give words of their folder or names')
+        return chosen
+    places = [folders_of(root, path) for path in images]
+    raw = [path for path, folders in zip(images, places, strict=True) if _BIDS_EXTRAS.isdisjoint(folders)]
+    return raw if any(path.name.startswith("sub-") for path in raw) else list(images)
+
+
+def named_path(path: Path, channels: Sequence[str]) -> Path:
+    """Return a file's path without the channel at the end of its name."""
+    scan, _ = _split_name(path, channels)
+    return scan if scan.parent == path.parent else path
+
+
+def are_perhaps_frames(cases: Sequence[Case]) -> bool:
+    """Return whether numbered pictures that became channels are more than usual, or not named after their case."""
+    files = [case.image_files for case in cases if len(case.image_files) > 1]
+    names = [_split_name(each[0], ()) for each in files if ending_of(each[0].name) in PICTURES]
+    if not names or not all(isinstance(key, int) for _, key in names):
+        return False
+    return max(map(len, files)) > _USUAL_CHANNELS or len({scan.name for scan, _ in names}) == 1 < len(names)
+
+
+def guess_channels(files: Sequence[Path], listed: Sequence[str] = ()) -> tuple[str, ...]:
+    """Return the channels that the names of most scans' files give, or else one channel "image".
+
+    Args:
+        files: the images of a data set that declares no channels.
+        listed: the cells of its table. If they name CASE_0001, such numbers count scans and not channels.
+    """
+    keys = defaultdict(set)
+    for path in files:
+        scan, key = _split_name(path, ())
+        keys[scan].add(key)
+    usual, count = Counter(map(frozenset, keys.values())).most_common(1)[0]
+    if 2 * count > len(keys) and all(isinstance(key, str) for key in usual):
+        return tuple(name for name in _MODALITIES if name in usual)
+    lists_numbers = any(stem_of(cell).endswith("_0001") for cell in listed)
+    # In benign_0000 to benign_0011, more numbers than cases count pictures.
+    are_pictures = ending_of(files[0].name) in PICTURES
+    are_many = len(usual) > (max(_USUAL_CHANNELS, min(len(keys), _MOST_CHANNELS)) if are_pictures else _MOST_CHANNELS)
+    if 2 * count > len(keys) > 1 and usual == set(range(len(usual))) and not lists_numbers and not are_many:
+        return distinct_channels(["image"] * len(usual))
+    return ("image",)
+
+
+def _scans(files: Sequence[Path], channels: Sequence[str]) -> list[tuple[Path, Case]]:
+    channels = list(map(plain_channel, channels))
+    groups: dict[Path, list[_Part]] = defaultdict(list)
+    for path in files:
+        scan, channel = _split_name(path, channels)
+        groups[scan].append((channel, path))
+    numbering = cache(partial(_numbering, channels=channels))
+    found = []
+    for scan, parts in groups.items():
+        first_file = parts[0][1]
+        found += _cases(scan, parts, channels, numbering(first_file.parent))
+    return found
+
+
+def _image_files(inputs: Sequence[Path]) -> list[Path]:
+    found = []
+    for given in inputs:
+        if not given.exists():
+            raise RefusedError(Reason.DATASET_EMPTY, "an input does not exist; check its path")
+        if given.is_dir():
+            found += _images_in(given.resolve())
+        else:
+            found.append(given.parent.resolve() / given.name)
+    return without_unpacked(list(dict.fromkeys(found)))
+
+
+def without_unpacked(found: Sequence[Path]) -> list[Path]:
+    """Leave out files such as CASE.nii beside CASE.nii.gz."""
+    unpacked = {
+        path
+        for first, *others in versions(found)
+        for path in others
+        if same_format(ending_of(path.name), ending_of(first.name))
+    }
+    return [path for path in found if path not in unpacked]
+
+
+def _images_in(folder: Path) -> list[Path]:
+    files, _ = walk(folder)
+    images = without_masks(folder, scan_files(folder, files))
+    if not images:
+        detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
+        raise RefusedError(Reason.DATASET_EMPTY, detail)
+    return images
+
+
+def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
+    """Return the path that a file's scan is named after, and the file's channel."""
+    stem = stem_of(path.name)
+    known = (*channels, *_MODALITIES)
+    if channel_name(stem) in known:
+        return path.parent, channel_name(stem)
+    for separator in re.finditer(r"(?<=[^.])[-_]", stem):
+        scan = path.with_name(stem[: separator.start()])
+        rest = channel_name(stem[separator.end() :])
+        if rest in known and len(rest) > 1:  # eye_R is rather a right eye than a red channel
+            return scan, rest
+        if separator[0] == "_" and re.fullmatch(r"\d{4}", rest):
+            return scan, int(rest)
+    return path, None
+
+
+def _numbering(folder: Path, channels: Sequence[str]) -> Mapping[int, str]:
+    for parent in (folder, folder.parent):
+        if (parent / DESCRIPTION).is_file():
+            declared = read_description(parent / DESCRIPTION).channels
+            if not set(channels).isdisjoint(declared.values()):
+                return declared
+    return dict(enumerate(channels))
+
+
+def _cases(
+    scan: Path, parts: list[_Part], channels: Sequence[str], numbering: Mapping[int, str]
+) -> list[tuple[Path, Case]]:
+    """Return the scans in a group of files, each with the path that it is named after."""
+
+    def whole(path: Path) -> Case:
+        return Case("", {name: Volume(path, number, max(numbering) + 1) for number, name in numbering.items()}, None)
+
+    keys = [key for key, _ in parts]
+    if keys in ([None], [0]):
+        return [(scan, whole(parts[0][1]))]
+    is_colour = all(colour_index(name) is not None for name in channels)
+    needs_one_file = len(numbering) == 1 or is_colour
+    named = [(numbering.get(key) if isinstance(key, int) else key, path) for key, path in parts]
+    images = {name: Volume(path) for name, path in named if name is not None and name in channels}
+    is_numbered = all(isinstance(key, int) for key in keys)
+    # The digits of IMG_0017 number scans and not channels.
+    has_other_numbers = is_numbered and not set(keys) <= set(numbering)
+    is_one_file_each = has_other_numbers and (needs_one_file or 0 not in keys)
+    is_other_modality = not is_numbered and channels[0] in _MODALITIES
+    if is_one_file_each or (is_colour and is_numbered) or not (images or is_other_modality or is_numbered):
+        return [(path, whole(path)) for _, path in parts]
+    case = Case("", images, None)
+    if has_other_numbers or sum(name in images for name, _ in named) > len(images):
+        detail = f"a scan has more files than channels; give one file for each of {', '.join(channels)}"
+        case = replace(case, fault=(Reason.CASE_UNREADABLE, detail))
+    # A lone file keeps its name, unless that is only the channel's.
+    is_lone = len(parts) == 1 and needs_one_file and scan != parts[0][1].parent
+    return [(parts[0][1] if is_lone else scan, case)]
+
+
+def with_distinct_names(found: list[tuple[Path, Case]]) -> list[Case]:
+    """Name scans so that their label maps do not overwrite each other, even where file names ignore case."""
+    alike = defaultdict(list)
+    for path, case in found:
+        alike[stem_of(path.name).casefold()].append((path, case))
+    cases = []
+    taken: Counter[str] = Counter()
+    for group in sorted(alike.values(), key=len):
+        for name, (_, case) in zip(names_by_path([path for path, _ in group]), group, strict=True):
+            while taken[name.casefold()]:
+                taken[name.casefold()] += 1
+                name = f"{name}_{taken[name.casefold()]}"
+            taken[name.casefold()] = 1
+            cases.append(replace(case, name=name))
+    return sorted(cases, key=lambda case: case.name)

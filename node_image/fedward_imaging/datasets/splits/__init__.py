@@ -1,0 +1,1 @@
+"""Group cases into patients, and divide these into training, validation and test."""

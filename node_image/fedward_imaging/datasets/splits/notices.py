@@ -1,0 +1,98 @@
+"""Collect the warnings of finding, reading and dividing a data set's cases."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.splits.patients import folder_notices, patient_notices
+from fedward_imaging.datasets.splits.split import split_cases
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.plan import Data
+
+__all__ = ["FINDINGS", "Notice", "notices_of"]
+
+FINDINGS = {
+    NoticeCode.VALUES_FILLED: (
+        "images hold NaN or infinity; NaN is read as background, and infinity as the most extreme value",
+        "If these voxels lie inside the body, export the images again.",
+    ),
+    NoticeCode.QFORM_USED: (
+        "files of a case differ in their NIfTI sform, and were matched by the qform",
+        "Check that the labels fit the images, and give both the same sform.",
+    ),
+    NoticeCode.EXIF_APPLIED: (
+        "pictures and their labels differ in EXIF orientation; each is read as a viewer shows it",
+        "Check that the labels fit the pictures, and save both upright.",
+    ),
+    NoticeCode.COLOUR_DROPPED: (
+        "colour pictures are read as grey",
+        "To use the colours, set data.modalities to [red, green, blue].",
+    ),
+    NoticeCode.LABEL_COVERS_MOST: (
+        "a label covers most of the scan and its border; the value 0 is read as background, whatever its name",
+        'If these masks are inverted, invert them. If all have another background, give its value under "labels" in '
+        'dataset.json, as in {"background": 255, "lesion": 0}.',
+    ),
+    NoticeCode.SEGMENTS_ABSENT: (
+        "segmentations have no segment for some labels, which count as not present in those scans",
+        'Check the names of the segments. If they are right, set "missingMasks": "empty" in dataset.json.',
+    ),
+}
+"""Message and remedy of what reading one case can find."""
+
+
+def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
+    """Return the warnings about a data set whose cases have been checked. A code can occur more than once."""
+    usable = [each for each in checked if each.is_usable]
+    notices = list(folder.notices)
+    for code, (message, remedy) in FINDINGS.items():
+        if code != NoticeCode.SEGMENTS_ABSENT or not folder.missing_is_empty:
+            notices += notice_about([each.case.name for each in usable if code in each.findings], code, message, remedy)
+    undrawn = frozenset().union(*(folder.labels[name] for name in folder.undrawn))
+    notices += notice_about(
+        [each.case.name for each in usable if each.values and each.values & undrawn],
+        NoticeCode.UNDRAWN_LABEL_PRESENT,
+        'cases hold a label that dataset.json lists as "undrawn", so it is not trained on',
+        'If it is drawn wherever it occurs, remove it from "undrawn".',
+    )
+    notices += _copy_notices(checked)
+    distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
+    notices += folder_notices(folder, distinct, data.patient_pattern) or patient_notices(distinct, data.patient_pattern)
+    if usable:
+        notices += _split_notices(folder, checked, data)
+    return notices
+
+
+def _copy_notices(checked: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
+    copies = notice_about(
+        [each.case.name for each in checked if each.copy_of is not None],
+        NoticeCode.CASES_REPEATED,
+        "cases are copies of others, and are left out",
+        "Remove the copies.",
+    )
+    counts = Counter(each.image_digest for each in checked if each.is_usable)
+    relabelled = notice_about(
+        [each.case.name for each in checked if each.is_usable and counts[each.image_digest] > 1],
+        NoticeCode.CASES_REPEATED,
+        "cases have the same images but different labels, and count as one patient",
+        "Remove the cases whose labels are outdated.",
+    )
+    return copies + relabelled
+
+
+def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
+    sides = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
+    notices = notice_about(
+        [each.case.name for each, side in zip(checked, sides, strict=True) if each.is_usable and not side],
+        NoticeCode.CASES_LEFT_OUT,
+        "cases are not used: the data set's split leaves them out, or holds out their patient",
+        "Unless they are test cases, correct the split.",
+    )
+    if VALIDATION not in sides:
+        message = "no usable case is held out, so this site cannot score the model"
+        remedy = "Add a second patient, or list usable validation cases in the data set's split."
+        notices += (Notice(NoticeCode.NO_VALIDATION_CASES, 1, message, remedy),)
+    return notices

@@ -1,0 +1,97 @@
+"""Find the level of folders that stand for patients. Level 1 lies directly in the data set's folder."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.tables.columns import PERHAPS_SPLIT
+from fedward_imaging.datasets.words import Words, folder_words, folders_of, pieces_of
+from fedward_protocol.datasets.classes import class_name
+
+OF_IMAGES = re.compile(r"(images?|imgs?|scans?|pictures?|volumes?|data|dataset)(tr|ts|va)?", re.IGNORECASE)
+
+_FEWEST_PATIENTS = 3
+MANY_PATIENTS = 10
+_FEWEST_NAMED = 6
+"""Fewer folders without a number are rather classes or centres."""
+_FEW_SCANS = 20
+_MOST_SCANS = 1000
+"""On average. A few folders are patients only with few scans each, and many only with at most this number."""
+_PART = re.compile("part|batch|chunk")
+
+
+def are_parts(names: Sequence[str]) -> bool:
+    """Return whether numbered folders only divide a collection, as fold_0 or images_part_1."""
+
+    def is_part(name: str) -> bool:
+        pieces = [piece for word in folder_words(name) for piece in pieces_of(word)]
+        is_named = any(each.fullmatch(piece) for piece in pieces for each in (OF_IMAGES, PERHAPS_SPLIT, _PART))
+        return is_named and pieces[-1].isdecimal()
+
+    return all(map(is_part, names))
+
+
+def patient_level(root: Path, cases: Sequence[Case]) -> int | None:
+    """Return the level whose folders group the scans as patients would, if there is one."""
+    counts = _patient_counts(root, cases, may_be_named=False)
+    # Among the levels of patients and of their studies, the first keeps more together.
+    ample = [level for level, count in counts.items() if count >= MANY_PATIENTS]
+    return min(ample) if ample else max(counts, key=counts.__getitem__, default=None)
+
+
+def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
+    """Return a level whose folders may be patients, also by name, and hold cases that count as different ones."""
+    counts = _patient_counts(root, cases, may_be_named=True)
+    paths = [(folders_of(root, case.files[0]), name) for case, name in zip(cases, patients, strict=True) if case.files]
+    for level in sorted(counts, key=lambda level: (counts[level] < MANY_PATIENTS, level)):
+        members = {(folders[level - 1], patient) for folders, patient in paths if len(folders) >= level}
+        if len(members) > len({name for name, _ in members}):
+            return level
+    return None
+
+
+def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) -> dict[int, int]:
+    """Return the number of folders for each level that looks like patients."""
+    paths = [(folders_of(root, case.files[0]), case) for case in cases if case.files]
+    counts = {}
+    for level in range(1, max((len(folders) for folders, _ in paths), default=0) + 1):
+        places = [
+            folders[:level]
+            for folders, case in paths
+            if len(folders) >= level and not _is_class(case, folders[level - 1])
+        ]
+        if 2 * len(places) > len(paths) and (count := _count_patients(places, may_be_named=may_be_named)):
+            counts[level] = count
+    return counts
+
+
+def with_folder_patients(folder: Folder, root: Path, level: int) -> Folder:
+    """Make the folders of a level the patients of the cases in them."""
+
+    def assign(case: Case) -> Case:
+        folders = folders_of(root, case.files[0]) if case.files else ()
+        return replace(case, patient=folders[level - 1]) if len(folders) >= level else case
+
+    folder = replace(folder, cases=tuple(map(assign, folder.cases)), test_cases=tuple(map(assign, folder.test_cases)))
+    return folder.with_source("patients", f"the folders of level {level}")
+
+
+def _is_class(case: Case, name: str) -> bool:
+    return class_name(name) in map(class_name, case.classes.values())
+
+
+def _count_patients(places: Sequence[Words], *, may_be_named: bool) -> int:
+    """Count the folders if they look like patients: numbered, each under one parent, and some with several scans."""
+    sizes = Counter(places)
+    names = sorted({place[-1] for place in sizes})
+    are_numbered = sum(bool(re.search(r"\d", name)) for name in names) >= 0.8 * len(names)
+    are_named = may_be_named and len(names) >= _FEWEST_NAMED
+    are_distinct = len(names) >= 0.8 * len(sizes)
+    most_scans = _MOST_SCANS if len(names) >= MANY_PATIENTS else _FEW_SCANS
+    are_groups = len(names) >= _FEWEST_PATIENTS and len(sizes) < len(places) <= most_scans * len(sizes)
+    return len(names) if (are_numbered or are_named) and are_distinct and are_groups and not are_parts(names) else 0

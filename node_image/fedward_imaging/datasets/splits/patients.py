@@ -1,0 +1,184 @@
+"""Decide which cases belong to one patient."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections import defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.names import CaseNames, normal_name
+from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.splits.patient_folders import joining_level, with_folder_patients
+from fedward_imaging.datasets.splits.visits import suspected_visits
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
+_REMEDY = 'Give "patientPattern" or "patients" in dataset.json, or set data.patientPattern.'
+
+_log = logging.getLogger(__name__)
+
+
+def patients_of(names: Sequence[str], pattern: str | None) -> list[str]:
+    """Return each case's patient: the pattern's first group, or the name without a BraTS or BIDS session.
+
+    Raises:
+        RefusedError: MALFORMED if the pattern is no regular expression.
+    """
+    cases = [Case(name, {}, None) for name in names]
+    for notice in patient_notices(cases, pattern):
+        _log.warning("%s (%d). %s", notice.message, notice.count, notice.remedy)
+    return group_cases(cases, pattern)
+
+
+def case_patients(folder: Folder, data: Data, checked: Sequence[Checked[Any]] = ()) -> list[str]:
+    """Return each case's patient, as the split uses it. With `checked`, cases with equal images are one patient's."""
+    patients = group_cases(folder.cases, data.patient_pattern)
+    return _join(patients, [each.image_digest for each in checked]) if checked else patients
+
+
+def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
+    """Return each case's patient. Cases stay together if either the data set or the job's pattern joins them.
+
+    Letter case and spaces do not tell patients apart.
+    """
+    matched = [_match(pattern or _BRATS_OR_BIDS, case.name) for case in cases]
+    patients = [case.patient or match or normal_name(case.name) for case, match in zip(cases, matched, strict=True)]
+    for links in (matched, [case.patient or match for case, match in zip(cases, matched, strict=True)]):
+        patients = _join(patients, [link and caseless(link) for link in links])
+    return patients
+
+
+def with_patients(folder: Folder, description: Description) -> Folder:
+    """Set the patients that dataset.json declares; its map takes precedence over its pattern, and that over folders."""
+    if description.patient_level:
+        folder = with_folder_patients(folder, description.folder, description.patient_level)
+        if not any(case.patient for case in folder.cases):
+            raise invalid('has a "patientFolder" below the deepest folder; count from 1 for those beside it')
+    pattern = description.patient_pattern
+    if not pattern and not description.patients:
+        return folder
+    names = CaseNames(case.name for case in folder.cases + folder.test_cases)
+    listed = {names.resolve(name): patient for name, patient in description.patients.items()}
+
+    def by_folder(case: Case) -> str | None:
+        return case.patient if description.patient_level else None
+
+    def assign(case: Case) -> Case:
+        matched = _match(pattern, case.name) if pattern else None
+        return replace(case, patient=listed.get(normal_name(case.name), matched) or by_folder(case))
+
+    cases = tuple(map(assign, folder.cases))
+    if not any(case.patient for case in cases):
+        raise invalid('has "patients" or a "patientPattern" that fit no case; use the names of cases, without folder')
+    folder = replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
+    return folder.with_source("patients", DESCRIPTION)
+
+
+def describe_patients(folder: Folder, data: Data) -> str:
+    """Return where the patients of a data set's cases come from."""
+    sources = [folder.sources["patients"]] if "patients" in folder.sources else []
+    if data.patient_pattern:
+        sources.append("data.patientPattern")
+    elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
+        sources.append("the BraTS or BIDS names")
+    return f"from {' and '.join(sources)}" if sources else "one for each name of a case"
+
+
+def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
+    """Join the patients of cases that have one patient in another reading of the same images."""
+    earlier = {case.image_files: case.patient for case in others if case.images}
+    named = [case for case in cases if case.patient]
+    joined = iter(_join([case.patient or "" for case in named], [earlier.get(case.image_files) for case in named]))
+    return [
+        replace(case, patient=next(joined), aliases=(*case.aliases, case.patient)) if case.patient else case
+        for case in cases
+    ]
+
+
+def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
+    """Warn about cases that a declaration misses or, without any, whose names look like visits of one patient."""
+    if pattern or any(case.patient for case in cases):
+        missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
+        message = "the pattern or map of patients misses cases, which count as one patient each"
+        return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
+    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name) and not _counts_class(case)})
+    message = "cases may belong to the same patient and fall on both sides of the split"
+    return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
+
+
+def _counts_class(case: Case) -> bool:
+    """Return whether a case is named after its class and a number, as benign_7 is."""
+    match = re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name)
+    return match is not None and class_name(match[1]) in map(class_name, case.classes.values())
+
+
+def folder_notices(folder: Folder, cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
+    """Warn about scans to classify that lie in folders like those of patients, if nothing gives their patients."""
+    base = folder.description.parent if folder.description else folder.root
+    is_known = pattern or any(case.patient or _match(_BRATS_OR_BIDS, case.name) for case in cases)
+    return shared_folder_notices(base, cases) if base and folder.targets and not is_known else ()
+
+
+def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn if folders like those of patients hold cases that count as different ones. Level 1 lies in `base`."""
+    level = joining_level(base, cases, group_cases(cases, None))
+    return notice_about(
+        [case.name for case in cases] if level else [],
+        NoticeCode.SAME_PATIENT_SUSPECTED,
+        "cases that share a folder may belong to the same patient and fall on both sides of the split",
+        "If these folders are patients, add to dataset.json:",
+        setting("patientFolder", level),
+    )
+
+
+def _spelling_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
+    """Warn about patients such as 007 and 7, or P-1 and P1, which a spreadsheet or a typist may have made of one."""
+    patients = group_cases(cases, pattern)
+    spellings = defaultdict(set)
+    for patient in patients:
+        spellings[loose(patient)].add(patient)
+        spellings[unseparated(patient)].add(patient)
+    alike = {patient for group in spellings.values() if len(group) > 1 for patient in group}
+    suspects = [case.name for case, patient in zip(cases, patients, strict=True) if patient in alike]
+    message = "patients differ only in leading zeros, separators or accents, and count as different people"
+    remedy = 'If they are one person, give their cases one spelling under "patients" in dataset.json.'
+    return notice_about(suspects, NoticeCode.SAME_PATIENT_SUSPECTED, message, remedy)
+
+
+def _match(pattern: str, name: str) -> str | None:
+    try:
+        match = re.search(pattern, normal_name(name))
+    except (re.error, OverflowError) as error:
+        raise RefusedError(Reason.MALFORMED, f"data.patientPattern is no regular expression: {error}") from error
+    if match is None:
+        return None
+    # Of alternatives, only one group takes part.
+    return next((group for group in match.groups() if group is not None), match[0]) or None
+
+
+def _join(patients: list[str], links: Sequence[str | None]) -> list[str]:
+    """Merge the patients of cases with equal links. The shortest name stays, since a copy's name is longer."""
+    merged: dict[str, str] = {}
+
+    def final(patient: str) -> str:
+        while patient in merged:
+            patient = merged[patient]
+        return patient
+
+    first: dict[str, str] = {}
+    for patient, link in zip(patients, links, strict=True):
+        if link is not None:
+            both = {final(patient), final(first.setdefault(link, patient))}
+            kept, *others = sorted(both, key=lambda name: (len(name), name))
+            merged.update(dict.fromkeys(others, kept))
+    return list(map(final, patients))

@@ -1,0 +1,156 @@
+"""Divide a site's patients into training, validation and test."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import Enum
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
+from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets.splits.split_files import follow_split_json
+from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+class _Part(Enum):
+    """Where a case belongs. The values are those of `Case.side`."""
+
+    TRAINING = TRAINING
+    VALIDATION = VALIDATION
+    TEST = TEST
+    LEFT_OUT = ""
+    UNDECIDED = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Entry:
+    """A case while it is being placed.
+
+    Attributes:
+        is_sound: the case could be read.
+        is_declared_test: the data set itself names it as a test case.
+    """
+
+    patient: str
+    part: _Part
+    is_sound: bool = True
+    is_declared_test: bool = False
+
+
+def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str]:
+    """Return for each case "training", "validation", or "" if the data set's own split leaves it out.
+
+    Without such a split, patients are ranked by a hash, and the first `data.validationFraction` of them are held out:
+    at least one if there are two or more, never all. The result is the same on every machine, and a new patient moves
+    at most one other across.
+
+    Raises:
+        RefusedError: MALFORMED if the split cannot be followed; guessing another would leak held-out cases.
+    """
+    entries = _hold_out(_declared(root, cases, data), data.validation_fraction, seed)
+    return [str(entry.part.value) for entry in entries]
+
+
+def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
+    """Divide cases that have been read: as `divide`, with "" for unusable cases and copies, and "test" if asked for.
+
+    Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
+    """
+    entries = _declared(folder.root, folder.cases, data)
+    for index in _of_test_patients(folder, data):
+        if entries[index].part is not _Part.VALIDATION:
+            entries[index] = replace(entries[index], part=_Part.TEST)
+    # Reading may have joined patients, whose cases have the same images.
+    entries = [
+        replace(entry, patient=patient, is_sound=each.problem is None)
+        for entry, patient, each in zip(entries, case_patients(folder, data, checked), checked, strict=True)
+    ]
+    entries = _hold_out(entries, data.validation_fraction, seed)
+    if data.test_fraction:
+        entries = _reserve_test(entries, data.test_fraction, seed)
+    return [str(part.value) for part in _parts_of_usable_cases(entries, checked)]
+
+
+def _of_test_patients(folder: Folder, data: Data) -> list[int]:
+    """Return the positions of the cases whose patient also has a test case."""
+    names = {case.name for case in folder.cases}
+    # A test set that repeats names has its own numbering.
+    if any(case.name in names for case in folder.test_cases):
+        return []
+    patients = group_cases(folder.cases + folder.test_cases, data.patient_pattern)
+    tested = set(patients[len(folder.cases) :])
+    return [index for index in range(len(folder.cases)) if patients[index] in tested]
+
+
+def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Entry]:
+    """Return the cases as the data set's own split places them."""
+    if root is not None:
+        cases = follow_split_json(root, cases)
+    entries = [
+        _Entry(patient, _Part(case.side), is_declared_test=case.side == TEST)
+        for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True)
+    ]
+    if both := _patients_in(entries, _Part.TRAINING) & _patients_in(entries, _Part.VALIDATION):
+        detail = (
+            f"the data set's split puts {len(both)} patients in both training and validation; keep each on one side"
+        )
+        raise RefusedError(Reason.MALFORMED, detail)
+    return entries
+
+
+def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
+    """Place every case in training or validation, or leave it out. Test cases are left out at this step."""
+    reserved = _patients_in(entries, _Part.VALIDATION, _Part.TEST)
+    undecided = _patients_in(entries, _Part.UNDECIDED) - reserved
+    held_out = validation_patients(undecided, _sound_patients(entries), fraction, seed)
+
+    def part_of(entry: _Entry) -> _Part:
+        if entry.part is _Part.VALIDATION or (entry.part is _Part.UNDECIDED and entry.patient in held_out):
+            return _Part.VALIDATION
+        if entry.part in (_Part.TRAINING, _Part.UNDECIDED) and entry.patient not in reserved:
+            return _Part.TRAINING
+        return _Part.LEFT_OUT
+
+    return [replace(entry, part=part_of(entry)) for entry in entries]
+
+
+def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
+    """Add the data set's own test cases or, without any, move training patients to the test. Validation stays."""
+    used = _patients_in(entries, _Part.TRAINING, _Part.VALIDATION)
+    if any(entry.is_declared_test for entry in entries):
+        tested = {entry for entry in entries if entry.is_declared_test and entry.patient not in used}
+    else:
+        training = _patients_in(entries, _Part.TRAINING)
+        reserved = reserve_for_test(training, _sound_patients(entries), round(fraction * len(used)), seed)
+        tested = {entry for entry in entries if entry.part is _Part.TRAINING and entry.patient in reserved}
+    return [replace(entry, part=_Part.TEST) if entry in tested else entry for entry in entries]
+
+
+def _parts_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Part]:
+    """Leave out unusable cases and copies. A declared split may list a copy, whose part the kept case then takes."""
+    by_content = {
+        (each.image_digest, each.label_digest): entry.part
+        for entry, each in zip(entries, checked, strict=True)
+        if entry.part is not _Part.LEFT_OUT
+    }
+    parts = []
+    for entry, each in zip(entries, checked, strict=True):
+        if not each.is_usable:
+            parts.append(_Part.LEFT_OUT)
+        elif entry.part is _Part.LEFT_OUT:
+            parts.append(by_content.get((each.image_digest, each.label_digest), _Part.LEFT_OUT))
+        else:
+            parts.append(entry.part)
+    return parts
+
+
+def _patients_in(entries: Sequence[_Entry], *parts: _Part) -> set[str]:
+    return {entry.patient for entry in entries if entry.part in parts}
+
+
+def _sound_patients(entries: Sequence[_Entry]) -> set[str]:
+    return {entry.patient for entry in entries if entry.is_sound}

@@ -1,0 +1,131 @@
+"""Recognise what the columns of a table of labels hold, and read their cells."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.tables.table import Row, Table, TableError
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, class_name, written_class
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.name_index import CASE as CASE
+from fedward_protocol.datasets.name_index import FILE as FILE
+from fedward_protocol.datasets.name_index import NUMBER as _NUMBER
+from fedward_protocol.datasets.name_index import PATIENT as PATIENT
+from fedward_protocol.datasets.name_index import ROUNDED, without_decimals
+from fedward_protocol.datasets.name_index import UNSPECIFIC as UNSPECIFIC
+from fedward_protocol.datasets.name_index import has_role as has_role
+
+ACCESSION = re.compile(rf"(accession|acc){_NUMBER}?")
+SPLIT = re.compile("split")
+_ROLES = (FILE, CASE, UNSPECIFIC, PATIENT, ACCESSION, SPLIT)
+PERHAPS_PATIENT = re.compile(rf"(patient(en)?|pat|subject|participant|person|case)(s?name|{_NUMBER})?")
+PERHAPS_SPLIT = re.compile(r"(data|sub)?set|k?fold|partition|traintest|(data|traintest)split")
+"""These two get only a warning, because such a column can also mean something else."""
+
+_UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])", re.IGNORECASE)
+"""What people, R, pandas, databases and spreadsheets write for a missing value."""
+
+
+class ColumnMissingError(TableError):
+    """A table lacks a column. The explanation lists those that it has."""
+
+    def __init__(self, table: Table, detail: str) -> None:
+        super().__init__(table.path, detail, table.columns)
+        cause, _, remedy = self.explanation.partition("; ")
+        self.explanation = f"{cause}, only {listed(self.columns, 20)}; {remedy}"
+
+
+def is_key(name: str) -> bool:
+    """Return whether a column's name stands for cases, patients or the split, and so for no target."""
+    return any(has_role(name, role) for role in _ROLES)
+
+
+def columns_with(table: Table, role: re.Pattern[str]) -> list[int]:
+    """Return the positions of the columns that are named for a role."""
+    return [index for index, name in enumerate(table.columns) if has_role(name, role)]
+
+
+def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
+    """Return the one column among those found, if there is any.
+
+    Raises:
+        RefusedError: several have different cells.
+    """
+    if len({tuple(row.cells[index] for row in table.rows) for index in found}) > 1:
+        positions = " and ".join(str(index + 1) for index in found)
+        raise table.invalid(f"names {what} in the columns {positions} of line {table.header.line}; keep one of them")
+    return found[0] if found else None
+
+
+def has_column(table: Table, name: str) -> bool:
+    """Return whether a table has a column of this name, in any spelling."""
+    return class_name(name) in map(class_name, table.columns)
+
+
+def declared_column(table: Table, name: str, role: str) -> int:
+    """Return the position of the column that dataset.json names for the scan, the patient or the split.
+
+    Raises:
+        RefusedError: there is none.
+    """
+    found = [index for index, own in enumerate(table.columns) if class_name(own) == class_name(name)]
+    column = only_column(table, found, f"the {role}")
+    if column is None:
+        raise ColumnMissingError(table, f'lacks the "{role}Column" of dataset.json; correct that name')
+    return column
+
+
+def target_column(table: Table, target: str) -> int:
+    """Return the position of a target's column.
+
+    Raises:
+        RefusedError: there is none, or it holds no classes.
+    """
+    found = [index for index, name in enumerate(table.columns) if class_name(name) == class_name(target)]
+    column = only_column(table, found, f'"{target}"')
+    if column is None:
+        detail = f'has no column "{target}" in line {table.header.line}'
+        raise ColumnMissingError(table, f"{detail}; correct the target, or give the column that name")
+    if is_key(target):
+        raise table.invalid(f'names cases, patients or the split in its column "{target}"; choose a column of classes')
+    return column
+
+
+def class_in(cell: str) -> str | None:
+    """Return the class in a cell, or None if it is unknown."""
+    return written_class(cell) if cell and not _UNKNOWN.fullmatch(cell) else None
+
+
+def meanings(column: str, description: Description) -> dict[str, str]:
+    """Return the classes that dataset.json gives the cells of a column, by the cells' compared spelling."""
+    return description.cell_values.get("", {}) | description.cell_values.get(class_name(column), {})
+
+
+def meaning_of(cell: str, column: str, description: Description) -> str:
+    """Return the class that dataset.json gives a cell, or else the cell."""
+    return meanings(column, description).get(class_name(cell), cell) if description.cell_values else cell
+
+
+def why_no_classes(table: Table, column: int) -> str | None:
+    """Return why a column cannot be a target whose classes are taken from it, if so."""
+    classes = {row.line: name for row in table.rows if (name := class_in(row.cells[column]))}
+    if line := next((line for line, name in classes.items() if len(name) > LONGEST_NAME), None):
+        return f"has more than {LONGEST_NAME} characters in line {line}"
+    if (count := len(set(map(class_name, classes.values())))) > MOST_CLASSES:
+        return f"has {count} different values, and a target has at most {MOST_CLASSES} classes"
+    return None
+
+
+def identifier_in(table: Table, row: Row, column: int) -> str:
+    """Return the name of a case or a patient, without the decimals that a spreadsheet adds to a number.
+
+    Raises:
+        RefusedError: a spreadsheet has rounded it.
+    """
+    cell = row.cells[column]
+    if ROUNDED.fullmatch(cell):
+        detail = f"has a name in line {row.line} that a spreadsheet has rounded to a number such as 1.2E+11"
+        raise table.invalid(f"{detail}; format column {column + 1} as text, and fill it again")
+    return without_decimals(cell)

@@ -1,0 +1,97 @@
+"""Make a target of each finding in cells such as Effusion|Mass."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_protocol.datasets.classes import ABSENT, LONGEST_NAME, PRESENT, Wanted, class_name
+
+_SEPARATORS = "|;,"
+
+
+def findings_in(table: Table, column: int) -> list[str]:
+    """Return the findings of a column whose cells list several, the most frequent first; else none."""
+    cells = Counter(cell for cell in table.values(column) if columns.class_in(cell))
+    separator = _separator(list(cells))
+    if not separator or columns.is_key(table.columns[column]):
+        return []
+    counts: Counter[str] = Counter()
+    spellings: dict[str, str] = {}
+    for cell, count in cells.most_common():
+        for name in _parts(cell, separator):
+            counts[spellings.setdefault(class_name(name), name)] += count
+    return [name for name, _ in counts.most_common() if len(name) <= LONGEST_NAME]
+
+
+def listed_targets(table: Table, wanted: Wanted) -> dict[str, int]:
+    """Return the column that lists each target for which the table has no column of its own."""
+    lacking = [target for target in wanted if not columns.has_column(table, target)]
+    if not lacking:
+        return {}
+    lists = {column: set(map(class_name, findings_in(table, column))) for column in range(len(table.columns))}
+    # Only a job that lists these classes is known to mean a finding, so that its name is no typo. Then a site may
+    # have no cell with several findings, or no case with this one.
+    flags = [target for target in lacking if tuple(wanted[target]) == (ABSENT, PRESENT)]
+    found = {}
+    for target in lacking:
+        holders = [column for column, names in lists.items() if class_name(target) in names]
+        if not holders and target in flags and not any(lists.values()):
+            holders = [column for column in lists if class_name(target) in map(class_name, table.values(column))]
+            holders = [column for column in holders if not columns.is_key(table.columns[column])]
+        if (column := columns.only_column(table, holders, f'"{target}"')) is not None:
+            found[target] = column
+    if len(set(found.values())) == 1:
+        found = dict.fromkeys(flags, min(found.values())) | found
+    return found
+
+
+def with_finding_columns(table: Table, findings: Mapping[str, int], description: Description) -> Table:
+    """Add a column for each finding, which is 1 where its list has it and 0 where that has others."""
+    if not findings:
+        return table
+    separators = {column: _separator(list(set(table.values(column)))) for column in set(findings.values())}
+
+    def extended(row: Row) -> Row:
+        listed = {}
+        for column, separator in separators.items():
+            cell = columns.meaning_of(row.cells[column], table.columns[column], description)
+            listed[column] = set(map(class_name, _parts(cell, separator))) if columns.class_in(cell) else None
+        added = [_cell(name, listed[column]) for name, column in findings.items()]
+        return Row(row.line, (*row.cells, *added))
+
+    header = Row(table.header.line, (*table.columns, *findings))
+    return replace(table, header=header, rows=tuple(map(extended, table.rows)))
+
+
+def _cell(finding: str, listed: set[str] | None) -> str:
+    if listed is None:
+        return ""
+    return PRESENT if class_name(finding) in listed else ABSENT
+
+
+def _parts(cell: str, separator: str) -> list[str]:
+    """Split a cell, which may also be a list as Python prints it."""
+    parts = (part.strip(" '\"") for part in cell.removeprefix("[").removesuffix("]").split(separator or "|"))
+    return list(dict.fromkeys(filter(None, parts)))
+
+
+def _separator(cells: Sequence[str]) -> str:
+    """Return what parts findings that also occur alone. In "carcinoma, ductal" or 1,5 a comma parts none."""
+    for separator in _SEPARATORS:
+        lists = [
+            _parts(cell, separator) for cell in cells if separator in cell and not re.fullmatch(r"-?\d+,\d+", cell)
+        ]
+        joined = {class_name(part) for parts in lists if len(parts) > 1 for part in parts}
+        if not joined:
+            continue
+        alone = {class_name(part) for cell in cells if separator not in cell for part in _parts(cell, separator)}
+        fewest = 1 if separator == "|" else max(2, len(joined) / 2)
+        if len(joined & alone) >= fewest:
+            return separator
+    return ""

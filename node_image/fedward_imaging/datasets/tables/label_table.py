@@ -1,0 +1,277 @@
+"""Give scans their classes, patients and sides from a table of labels."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TEST, Case
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
+from fedward_imaging.datasets.splits.split_files import folder_side, side_named, side_within
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Row, Table, read_table
+from fedward_imaging.datasets.words import folders_of
+from fedward_imaging.io.formats import ending_of
+from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_TARGETS, class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.reasons import Reason, RefusedError
+
+TABLE = "labels.csv"
+
+_FEWEST_IN_PART = 4
+
+
+class NoScanNamedError(ExplainedError):
+    """No column of a table names any scan of the folder."""
+
+
+def read_label_table(path: Path, targets: Sequence[str]) -> Table:
+    """Read a table whose header names cases, patients or some of these targets."""
+    wanted = set(map(class_name, targets))
+    return read_table(path, lambda name: columns.is_key(name) or class_name(name) in wanted)
+
+
+def possible_targets(table: Table) -> list[str]:
+    """Return the columns that could be targets: those with few, short values, most of which are repeated."""
+    targets: dict[str, str] = {}
+    for index, name in enumerate(table.columns):
+        classes = [class_name(value) for value in table.values(index) if columns.class_in(value)]
+        is_repeated = len(set(classes)) < len(classes) and len(set(classes)) <= max(2, len(classes) // 2)
+        is_target = 0 < len(name) <= LONGEST_NAME and not columns.is_key(name) and is_repeated
+        if is_target and not columns.why_no_classes(table, index):
+            targets.setdefault(class_name(name), name)
+    return list(targets.values())[:MOST_TARGETS]
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The positions of a table's columns.
+
+    Attributes:
+        is_loose: the names of the scans only begin with the cells of `case`, or hold their numbers.
+    """
+
+    case: int
+    patient: int | None
+    split: int | None
+    targets: Mapping[str, int]
+    is_loose: bool = False
+
+
+def lacks_header(table: Table, index: RowIndex) -> bool:
+    """Return whether a table's first row names a scan where the name of the column of scans should be."""
+
+    def names_scans(column: int) -> bool:
+        return 2 * sum(bool(index.find(cell)) for cell in table.values(column)) > len(table.rows)
+
+    if any(map(columns.is_key, table.columns)):
+        return False
+    found = [index.find(name) for name in table.columns]
+    return any(0 < 2 * len(scans) < len(index.scans) and names_scans(column) for column, scans in enumerate(found))
+
+
+def check_header(table: Table, index: RowIndex) -> None:
+    """Refuse a table without a header."""
+    if lacks_header(table, index):
+        detail = f"has no header, since line {table.header.line} names a scan"
+        raise table.invalid(f"{detail}; add a first line that names the columns, such as image,diagnosis")
+
+
+def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description: Description) -> Layout:
+    """Find a table's columns. What dataset.json declares takes precedence over their names.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous; NoScanNamedError is one.
+    """
+    # Another table may have the patients or the split.
+    named = {
+        role: name for role, name in description.columns.items() if role == "scan" or columns.has_column(table, name)
+    }
+    declared = {role: columns.declared_column(table, name, role) for role, name in named.items()}
+
+    def column_for(role: str, pattern: re.Pattern[str]) -> int | None:
+        found = [declared[role]] if role in declared else columns.columns_with(table, pattern)
+        return columns.only_column(table, found, f"the {role}")
+
+    patient = column_for("patient", columns.PATIENT)
+    split = column_for("split", columns.SPLIT)
+    positions = {target: columns.target_column(table, target) for target in targets}
+    for is_loose in (False, True):
+        search = _CaseColumns(table, index, patient, is_loose)
+        candidates = [declared["scan"]] if "scan" in declared else search.candidates({*positions.values()})
+        if (case := next(filter(search.matches, candidates), None)) is not None:
+            return Layout(case, patient, split, positions, is_loose)
+    detail = f"names no scan of the folder below its header in line {table.header.line}"
+    refused = table.invalid(f'{detail}; give files in a column "image", or names of cases in a column "case"')
+    raise NoScanNamedError(refused.reason, refused.detail, refused.explanation)
+
+
+@dataclass(frozen=True, slots=True)
+class _CaseColumns:
+    """Finds the columns of a table that may name its scans."""
+
+    table: Table
+    index: RowIndex
+    patient: int | None
+    is_loose: bool
+
+    def found(self, column: int) -> list[frozenset[int]]:
+        cells = [columns.identifier_in(self.table, row, column) for row in self.table.rows]
+        return [self.index.find(cell, is_patient=column == self.patient, is_loose=self.is_loose) for cell in cells]
+
+    def matches(self, column: int) -> int:
+        return len(set(self.found(column)) - {frozenset()})
+
+    def candidates(self, targets: set[int]) -> list[int]:
+        """Choose by name and not by the number of matches: a running number would fit files named 1.png, 2.png, ..."""
+        table = self.table
+        others = [column for column in range(len(table.columns)) if column not in targets]
+        files = [each for each in others if 2 * sum(map(bool, map(ending_of, table.values(each)))) > len(table.rows)]
+        named = [column for role in (columns.FILE, columns.CASE) for column in columns.columns_with(table, role)]
+        if not any(column in named and self.matches(column) for column in files):
+            self._refuse_several(self._of_other_scans(files))
+        # Other columns count only if none is named for cases, or they could stand in for one whose names are all wrong.
+        if files or named:
+            return sorted(
+                {*files, *named}, key=lambda column: (column not in files, [*named, column].index(column), column)
+            )
+        candidates = [each for each in others if table.columns[each] and self._names_most(each)]
+        if self.patient in candidates and any(self._is_within_patient(each) for each in candidates):
+            candidates.remove(self.patient)
+        self._refuse_several(candidates)
+        candidates = candidates or columns.columns_with(table, columns.UNSPECIFIC)
+        return candidates if self.patient is None else [*candidates, self.patient]
+
+    def _names_most(self, column: int) -> bool:
+        """The table may be that of a larger collection, of which the folder holds a part."""
+        matches = self.matches(column)
+        is_for_part = matches > _FEWEST_IN_PART and 2 * matches > len(self.index.scans)
+        is_text = not all(cell.isdecimal() for cell in self.table.values(column))
+        return 2 * matches > len(self.table.rows) or (is_for_part and is_text)
+
+    def _is_within_patient(self, column: int) -> bool:
+        if self.patient is None or column == self.patient:
+            return False
+        return all(map(frozenset.issubset, self.found(column), self.found(self.patient)))
+
+    def _of_other_scans(self, files: Sequence[int]) -> list[int]:
+        """Return the columns of files that name different scans, as those of the left and the right eye do."""
+        chosen: dict[int, frozenset[int]] = {}
+        for column in files:
+            scans = frozenset().union(*set(self.found(column)))
+            if scans and all(2 * len(scans & earlier) < len(scans) for earlier in chosen.values()):
+                chosen[column] = scans
+        return list(chosen)
+
+    def _refuse_several(self, candidates: Sequence[int]) -> None:
+        if len(candidates) > 1:
+            cause = f"{self.table.title} has several columns in line {self.table.header.line} that could name the scans"
+            raise competing(cause, [setting("scanColumn", self.table.columns[column]) for column in candidates])
+
+
+def with_rows(
+    table: Table, layout: Layout, index: RowIndex, description: Description, side: str | None = None
+) -> list[Case]:
+    """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
+
+    Args:
+        table: one of labels.
+        layout: its columns.
+        index: of the scans.
+        description: what its cells mean.
+        side: that which the table is named after. It tells train/1.png from test/1.png.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
+    """
+    is_by_patient = layout.case == layout.patient
+    rows: dict[int, list[Row]] = defaultdict(list)
+    strays = []
+    has_studies = False
+    for row in table.rows:
+        cell = columns.identifier_in(table, row, layout.case)
+        found = _on_side(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), side)
+        if len(found) > 1 and not is_by_patient:
+            if not index.is_study(cell):
+                detail = f"has a name in line {row.line} that fits {len(found)} scans"
+                raise table.invalid(f"{detail}; give the file with its folder and ending")
+            has_studies = True
+        for position in found:
+            rows[position].append(row)
+        if not found and any(columns.class_in(row.cells[column]) for column in layout.targets.values()):
+            strays.append(row)
+    if has_studies and layout.patient is None and not any(scan.patient for scan in index.scans):
+        layout = replace(layout, patient=layout.case)  # the views of a study must stay together
+    cases = [_described(table, layout, scan, rows[position], description) for position, scan in enumerate(index.scans)]
+    lines = listed(str(row.line) for row in strays)
+    detail = f"{table.title} names no scan of the folder in line {lines}; correct the name, or remove the row"
+    for row in strays:
+        name = stem_of(re.split(r"[/\\]", row.cells[layout.case])[-1]) or f"line {row.line}"
+        stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail))
+        cases.append(_described(table, layout, stray, [row], description))
+    return cases
+
+
+def _on_side(index: RowIndex, found: frozenset[int], side: str | None) -> frozenset[int]:
+    """Prefer the scans in the folder of a table's side. A table for training never means one in that for testing."""
+    if side is None:
+        return found
+    sides = {each: folder_side(folders_of(index.root, index.scans[each].files[0])) for each in found}
+    own = frozenset(each for each in found if sides[each] == side)
+    return own or frozenset(each for each in found if sides[each] != TEST)
+
+
+def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], description: Description) -> Case:
+    """Return a scan with its rows' values. The rows may repeat and complete each other."""
+    if not rows:
+        return scan
+
+    def agreed(what: str, values: Mapping[int, str | None], compared: Mapping[int, str]) -> str | None:
+        given = {line: value for line, value in values.items() if value}
+        if len({compared[line] for line in given}) > 1:
+            detail = f"gives one scan different values for {what} in the lines {listed(map(str, given))}"
+            raise table.invalid(f"{detail}; keep one row for each scan")
+        return next(iter(given.values()), None)
+
+    classes = {}
+    for target, column in layout.targets.items():
+        cells = {row.line: columns.class_in(columns.meaning_of(row.cells[column], target, description)) for row in rows}
+        if name := agreed(f'"{target}"', cells, {line: class_name(cell or "") for line, cell in cells.items()}):
+            classes[target] = name
+    patient = side = None
+    if layout.patient is not None:
+        names = {row.line: columns.identifier_in(table, row, layout.patient) for row in rows}
+        names = {line: name for line, name in names.items() if columns.class_in(name)}
+        patient = agreed("the patient", names, {line: caseless(name) for line, name in names.items()})
+    if layout.split is not None:
+        sides = {row.line: side_in(table, row, layout.split) for row in rows}
+        side = agreed("the split", sides, sides)
+    if side and scan.side is not None and side != scan.side:
+        detail = f"{table.title} splits differently in line {rows[0].line} than the data set's other files"
+        raise RefusedError(Reason.MALFORMED, f"{detail}; keep one of the two splits")
+    return replace(
+        scan,
+        classes=classes,
+        patient=patient or scan.patient,
+        side=side or scan.side,
+        lines=tuple(row.line for row in rows),
+        table=table.path,
+        aliases=(*(row.cells[layout.case] for row in rows), *filter(None, [scan.patient])),
+    )
+
+
+def side_in(table: Table, row: Row, column: int) -> str:
+    """Return the side in a cell of the split, or "" if it is empty."""
+    cell = row.cells[column]
+    side = side_named(cell) or side_within(cell) if columns.class_in(cell) else ""
+    if side is None:
+        detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'
+        raise RefusedError(Reason.MALFORMED, f"{detail}; correct line {row.line}")
+    return side

@@ -1,0 +1,176 @@
+"""Look at the tables that do not give the classes: they may have the patients, the split, or a misspelt target."""
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.splits.split_files import SPLIT, side_within
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Table
+from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
+from fedward_imaging.datasets.tables.table_search import Candidates
+from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import RefusedError
+
+_MOST_LISTS = 32
+_START_OF_LIST = 4096
+"""Characters."""
+
+
+def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, description: Description) -> Folder:
+    """Take patients and sides from the columns that dataset.json names, and warn of those that it does not.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
+    """
+    assert folder.root is not None
+    own = {table.path for table in folder.tables}
+    index = RowIndex(folder.root, [replace(case, side=None, lines=(), table=None) for case in folder.cases])
+    for table in candidates.tables:
+        if table.path in own:
+            continue
+        is_declared = any(columns.has_column(table, name) for name in _lacking(folder, description).values())
+        try:
+            if not folder.table:
+                folder = replace(folder, notices=folder.notices + _target_notices(table, index, wanted))
+            reading = read_rows([table], index, {}, description)
+            folder = _follow(folder, reading, description) if is_declared else _warn(folder, reading)
+        except RefusedError as refused:
+            if is_declared:
+                raise
+            folder = with_unread_table(folder, table, index, refused)
+    for fault in candidates.faults:
+        folder = with_lost_columns(folder, fault.columns, fault)
+    check_declared_columns(folder, description)
+    return replace(folder, notices=tuple(dict.fromkeys(folder.notices)))
+
+
+def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
+    """Warn of a table of the scans that cannot be followed. Any other may serve another purpose."""
+    if isinstance(refused, NoScanNamedError) or not any(index.find(cell) for row in table.rows for cell in row.cells):
+        return folder
+    return with_lost_columns(folder, table.columns, refused)
+
+
+def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
+    """Warn if the columns of a faulty table have the patients or sides that the cases lack."""
+
+    def has(role: re.Pattern[str]) -> bool:
+        return any(columns.has_role(name, role) for name in names)
+
+    if has(columns.PATIENT) and not any(case.patient for case in folder.cases):
+        code, lost = NoticeCode.SAME_PATIENT_SUSPECTED, "patients"
+    elif has(columns.SPLIT) and not any(case.side for case in folder.cases):
+        code, lost = NoticeCode.SPLIT_NOT_APPLIED, "split"
+    else:
+        return folder
+    cause, _, remedy = refused.detail.partition("; ")
+    message = f"a table with the {lost} of the cases is not used, because {cause}"
+    return replace(folder, notices=(*folder.notices, Notice(code, 1, message, f"To use it, {remedy}.")))
+
+
+def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
+    """Warn if files such as train.txt and val.txt list scans, and nothing gives a split."""
+    assert folder.root is not None
+    if any(case.side for case in folder.cases) or any(path.name == SPLIT for path in files):
+        return folder
+    index = RowIndex(folder.root, folder.cases)
+    read = {table.path for table in folder.tables}
+    lists = [path for path in files if path.suffix.lower() in (".txt", ".csv") and path not in read]
+    held_out = (path for path in lists if side_within(path.stem) in (VALIDATION, TEST))
+    is_warned = any(each.code == NoticeCode.SPLIT_NOT_APPLIED for each in folder.notices)
+    classified = {position for position, case in enumerate(folder.cases) if case.classes or not folder.targets}
+    if is_warned or all(classified.isdisjoint(_listed_scans(path, index)) for path in islice(held_out, _MOST_LISTS)):
+        return folder
+    message = "cases are split by Fedward, although a file that is named like a side of a split lists some of them"
+    remedy = f'To keep that split, list the cases under "training", "validation" and "test" in a {SPLIT}.'
+    return replace(folder, notices=(*folder.notices, Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy)))
+
+
+def _listed_scans(path: Path, index: RowIndex) -> set[int]:
+    """Return the scans that the first lines of a text file begin with."""
+    with suppress(OSError), path.open(encoding="utf-8-sig", errors="replace") as file:
+        lines = file.read(_START_OF_LIST).splitlines()
+        names = {name for line in lines for name in (line.strip(), re.split(r"[,;\s]", line)[0]) if name}
+        return {position for name in names for position in index.find(name)}
+    return set()
+
+
+def check_declared_columns(folder: Folder, description: Description) -> None:
+    """Refuse a declared column of patients or sides that is in no table that was read."""
+    for role in _lacking(folder, description):
+        raise invalid(f'has a "{role}Column" that no table of the scans has; correct that name')
+
+
+def _lacking(folder: Folder, description: Description) -> dict[str, str]:
+    declared = {role: name for role, name in description.columns.items() if role != "scan"}
+    return {
+        role: name
+        for role, name in declared.items()
+        if not any(columns.has_column(each, name) for each in folder.tables)
+    }
+
+
+def _follow(folder: Folder, reading: Reading, description: Description) -> Folder:
+    [table] = reading.tables
+    roles = {role for role, name in _lacking(folder, description).items() if columns.has_column(table, name)}
+    cases = list(folder.cases)
+    for position, row in enumerate(reading.cases):
+        if "patient" in roles and row.patient:
+            cases[position] = replace(cases[position], patient=row.patient)
+        if "split" in roles and row.side:
+            cases[position] = replace(cases[position], side=row.side)
+    sources = {"patients" if role == "patient" else role: table.path.name for role in roles}
+    return replace(folder, cases=tuple(cases), tables=(*folder.tables, table), sources={**folder.sources, **sources})
+
+
+def _warn(folder: Folder, reading: Reading) -> Folder:
+    """Add the warnings about a table's patients and sides, unless the cases have these or such a warning already."""
+    rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
+    found = {each.code: each for each in reading.notices} if rows else {}
+    patients = [row.patient for row in rows if row.patient]
+    if "patients" in reading.columns and len(set(patients)) < len(patients):
+        message = "cases may fall on both sides of the split, because a table that names their patients is not used"
+        line = setting("patientColumn", reading.columns["patients"][0])
+        found[NoticeCode.SAME_PATIENT_SUSPECTED] = _about(rows, NoticeCode.SAME_PATIENT_SUSPECTED, message, line)
+    if "split" in reading.columns and len({row.side for row in rows}) > 1:
+        message = "cases are split by Fedward, because a table that gives a split is not used"
+        line = setting("splitColumn", reading.columns["split"][0])
+        found[NoticeCode.SPLIT_NOT_APPLIED] = _about(rows, NoticeCode.SPLIT_NOT_APPLIED, message, line)
+    settled = {each.code for each in folder.notices}
+    if any(case.patient for case in folder.cases):
+        settled.add(NoticeCode.SAME_PATIENT_SUSPECTED)
+    if any(case.side for case in folder.cases):
+        settled.add(NoticeCode.SPLIT_NOT_APPLIED)
+    return replace(folder, notices=(*folder.notices, *(each for code, each in found.items() if code not in settled)))
+
+
+def _about(cases: Sequence[Case], code: NoticeCode, message: str, line: str) -> Notice:
+    return notice_about([case.name for case in cases], code, message, "To use it, add to dataset.json:", line)[0]
+
+
+def _target_notices(table: Table, index: RowIndex, wanted: Wanted) -> tuple[Notice, ...]:
+    """Warn if folders give the classes although a table of the scans may be meant."""
+    names = list(map(class_name, table.columns))
+    near = [difflib.get_close_matches(key, names, cutoff=0.8) for key in map(class_name, wanted) if key not in names]
+    if lacks_header(table, index):
+        cause, remedy = "has no header", "If it has the classes, add a first line that names its columns."
+    elif any(near) and any(index.find(cell) for row in table.rows for cell in row.cells):
+        cause, remedy = "has a column whose name is nearly the target's", "If it is meant, correct the target."
+    else:
+        return ()
+    return (
+        Notice(NoticeCode.FILES_UNUSED, 1, f"the folders give the classes, but a table of the scans {cause}", remedy),
+    )

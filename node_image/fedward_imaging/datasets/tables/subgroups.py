@@ -1,0 +1,124 @@
+"""Read each case's subgroups from the tables of a data set. They are read like a table of labels."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets.description import Description, find_description
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.files import walk
+from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.splits.patients import case_patients
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, read_label_table, with_rows
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Table, TableError
+from fedward_imaging.datasets.tables.table_search import readable_tables, table_side
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class Subgroups:
+    """What the tables say about the columns of `evaluation.subgroups`.
+
+    Attributes:
+        of_cases: for each column, the group of each case that has one of the job's, as the job spells it.
+        warnings: why cases have none, with the remedy. They name files and values, and stay at the site.
+    """
+
+    of_cases: Mapping[str, Mapping[str, str]]
+    warnings: Sequence[str]
+
+
+def read_subgroups(root: Path, data: Data, wanted: Mapping[str, Sequence[str]]) -> Subgroups:
+    """Find the groups of a data set's cases. A faulty table costs its columns, and not the training.
+
+    Args:
+        root: the data set's folder.
+        data: the job's section.
+        wanted: the job's groups, by column.
+
+    Raises:
+        RefusedError: the data set itself cannot be used.
+    """
+    folder = find_classified(root, data.wanted_classes, data.format) if data.targets else find_cases(root, data.format)
+    pairs = zip(folder.cases, case_patients(folder, data), strict=True)
+    used = [(case, patient) for case, patient in pairs if case.images and not folder.is_unclassified(case)]
+    index = RowIndex(root, [replace(case, patient=patient, side=None, classes={}) for case, patient in used])
+    files, _ = walk(root)
+    description = find_description(root, files)
+    tables, faults = _tables(root, files, list(wanted))
+
+    of_cases: dict[str, dict[str, str]] = {}
+    warnings = []
+    for column, groups in wanted.items():
+        try:
+            cells = _cells(column, tables, faults, index, description)
+        except RefusedError as refused:
+            warnings.append(f'there are no results by "{column}", because {explain(refused)}')
+            continue
+        spellings = {class_name(group): group for group in groups}
+        matched = {case: spellings.get(class_name(cell)) for case, cell in cells.items()}
+        of_cases[column] = {case: group for case, group in matched.items() if group is not None}
+        warnings += _ungrouped(column, cells, of_cases[column], len(index.scans))
+    return Subgroups(of_cases, warnings)
+
+
+def _tables(root: Path, files: Sequence[Path], names: Sequence[str]) -> tuple[list[Table], list[TableError]]:
+    tables = []
+    faults = []
+    for path in readable_tables(root, files):
+        try:
+            tables.append(read_label_table(path, names))
+        except TableError as error:
+            faults.append(error)
+    return tables, faults
+
+
+def _cells(
+    column: str, tables: Sequence[Table], faults: Sequence[TableError], index: RowIndex, description: Description
+) -> dict[str, str]:
+    """Return the known cells of a column by case, from every table that has it and names scans.
+
+    Raises:
+        RefusedError: such a table cannot be followed, or contradicts another one.
+    """
+    for fault in faults:
+        if class_name(column) in map(class_name, fault.columns):
+            raise fault
+    cells: dict[str, str] = {}
+    unrelated: list[RefusedError] = []
+    for table in (each for each in tables if columns.has_column(each, column)):
+        # What dataset.json declares may be about another table.
+        declared = {role: name for role, name in description.columns.items() if columns.has_column(table, name)}
+        try:
+            layout = layout_of(table, index, [column], replace(description, columns=declared))
+        except NoScanNamedError as error:
+            unrelated.append(error)
+            continue
+        cases = with_rows(table, replace(layout, split=None), index, description, table_side(index.root, table.path))
+        for case in cases[: len(index.scans)]:
+            cell = case.classes.get(column)
+            if cell is not None and class_name(cells.setdefault(case.name, cell)) != class_name(cell):
+                raise table.invalid(f"contradicts another table in line {case.lines[0]}; keep the column in one table")
+    if not cells and (unrelated or faults):
+        raise (*unrelated, *faults)[0]
+    return cells
+
+
+def _ungrouped(column: str, cells: Mapping[str, str], groups: Mapping[str, str], cases: int) -> Iterator[str]:
+    if not cells:
+        yield f'no table gives the "{column}" of any case; add one with the columns "case" or "patient", and "{column}"'
+    elif len(cells) < cases:
+        yield f'{cases - len(cells)} of {cases} cases have no "{column}", and are in no subgroup; add their rows'
+    if others := [cell for case, cell in cells.items() if case not in groups]:
+        yield (
+            f'{len(others)} of {cases} cases are in no subgroup, because evaluation.subgroups lacks their "{column}" '
+            f"({listed(sorted(set(others)))}); use the same words in the table and in the job"
+        )

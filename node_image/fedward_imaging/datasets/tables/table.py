@@ -1,0 +1,198 @@
+"""Read a table as a spreadsheet saves it. Errors give lines and never content, which may name a patient."""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+import unicodedata
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_imaging.datasets.json_files import read_text
+from fedward_imaging.datasets.refusals import ExplainedError
+from fedward_imaging.datasets.tables.workbooks import WorkbookError, read_sheets
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.spreadsheets import decode_text, plain_cell
+
+READABLE_ENDINGS = (".csv", ".tsv", ".xlsx")
+
+_LABELS = re.compile(r"labels?((\.csv|\.tsv)+(\.txt)?|(\.csv)?\.(xlsx?|ods|numbers))", re.IGNORECASE)
+_DELIMITERS = ",;\t|"
+_MOST_LINES_ABOVE_HEADER = 30
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A row's cells, without surrounding spaces, and the line on which it starts."""
+
+    line: int
+    cells: tuple[str, ...]
+
+    @property
+    def filled(self) -> int:
+        return sum(map(bool, self.cells))
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """A table without its title and its empty rows. Every row has a cell for each column."""
+
+    path: Path
+    header: Row
+    rows: tuple[Row, ...]
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        return self.header.cells
+
+    def values(self, column: int) -> list[str]:
+        """Return the cells of a column that are not empty."""
+        return [row.cells[column] for row in self.rows if row.cells[column]]
+
+    @property
+    def title(self) -> str:
+        """What an error calls it."""
+        return _title(self.path)
+
+    def invalid(self, detail: str) -> TableError:
+        """Return the error for a table that cannot be followed."""
+        return TableError(self.path, detail, self.columns)
+
+
+class TableError(ExplainedError):
+    """A table cannot be followed.
+
+    Attributes:
+        columns: those that it has, if its header was read. They are not in the detail, which can leave the site.
+    """
+
+    def __init__(self, path: Path, detail: str, columns: Sequence[str] = ()) -> None:
+        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, f"{_title(path)} {detail}", f"{path.name} {detail}")
+        self.columns = tuple(filter(None, columns))
+
+
+def is_named_labels(path: Path) -> bool:
+    """Return whether a file is labels.csv, a near miss of that name, or such a spreadsheet."""
+    return _LABELS.fullmatch(path.name) is not None
+
+
+def _title(path: Path) -> str:
+    """Any other name than labels.csv may hold a person's."""
+    return path.name if is_named_labels(path) else "the table of labels"
+
+
+def is_table(path: Path) -> bool:
+    """Return whether a file's ending is that of a table, even of one that cannot be read."""
+    return path.suffix.lower() in (*READABLE_ENDINGS, ".xls", ".ods", ".numbers")
+
+
+def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
+    """Read an Excel workbook, or a CSV file in any usual encoding and with any usual delimiter.
+
+    Args:
+        path: the file.
+        is_known: whether a cell is the name of an expected column. It tells the header from a title above it.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+    """
+    if path.suffix.lower() == ".xlsx":
+        return _read_workbook(path, is_known)
+    try:
+        text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, decode_text)
+    except RefusedError as refused:
+        raise TableError(path, refused.detail.removeprefix(f"{path.name} ")) from refused
+    headers = [_best_header(_first_rows(text, delimiter), is_known) for delimiter in _DELIMITERS]
+    candidates = [(*found, delimiter) for found, delimiter in zip(headers, _DELIMITERS, strict=True) if found]
+    if not candidates:
+        raise TableError(path, "has no header with two or more columns; separate them by commas or semicolons")
+    _, header, delimiter = max(candidates, key=lambda candidate: candidate[0])
+    return _table(path, header, _rows(path, text, delimiter, header), f"put text with {delimiter!r} in quotes, or ")
+
+
+def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
+    """Read the sheet whose header has most known names."""
+    try:
+        sheets = read_sheets(path)
+    except WorkbookError as error:
+        raise TableError(path, str(error)) from error
+    candidates = []
+    for sheet in sheets:
+        width = max((len(cells) for _, cells in sheet), default=0)
+        rows = [_row(line, [*cells, *[""] * (width - len(cells))]) for line, cells in sheet]
+        if found := _best_header(rows[: 2 * _MOST_LINES_ABOVE_HEADER], is_known):
+            (known, *_), header = found
+            candidates.append((known, header, [row for row in rows if row.line >= header.line]))
+    if not candidates:
+        raise TableError(path, "has no sheet with a header of two or more columns; add one above the rows")
+    most, header, rows = max(candidates, key=lambda candidate: candidate[0])
+    if most and sum(known == most for known, _, _ in candidates) > 1:
+        detail = "has several sheets that may hold the labels; hide the others, or save each as CSV"
+        raise TableError(path, detail, header.cells)
+    return _table(path, header, rows, "")
+
+
+def _table(path: Path, header: Row, found: Sequence[Row], advice: str) -> Table:
+    width = len(header.cells)
+    rows = []
+    for row in found:
+        if any(row.cells[width:]):
+            detail = f"has more cells in line {row.line} than its header in line {header.line}"
+            raise TableError(path, f"{detail}; {advice}name the column", header.cells)
+        cells = (*row.cells, *[""] * width)[:width]
+        # Tables that were joined repeat their header.
+        if any(cells) and cells != header.cells:
+            rows.append(Row(row.line, cells))
+    if not rows:
+        raise TableError(path, f"has no row below its header in line {header.line}; add one for each case")
+    return Table(path, header, tuple(rows))
+
+
+def _best_header(first_rows: Sequence[Row], is_known: Callable[[str], bool]) -> tuple[tuple[int, ...], Row] | None:
+    """Return the row with most known names or, without any, the first of the usual width, and its rank."""
+    rows = [row for row in first_rows if row.filled > 1]
+    widths = Counter(len(row.cells) for row in rows)
+    ranked = [((sum(map(is_known, row.cells)), widths[len(row.cells)], row.filled, -row.line), row) for row in rows]
+    return max(ranked, key=lambda each: each[0], default=None)
+
+
+def _first_rows(text: str, delimiter: str) -> list[Row]:
+    """Read the start of a file, whose delimiter is not known yet."""
+    start = "".join(io.StringIO(text, newline="").readlines()[: 2 * _MOST_LINES_ABOVE_HEADER])
+    reader = csv.reader(io.StringIO(start, newline=""), delimiter=delimiter, skipinitialspace=True)
+    rows = []
+    line = 1
+    try:
+        for cells in reader:
+            rows.append(_row(line, cells))
+            line = reader.line_num + 1
+    except csv.Error:
+        pass  # reported when the whole file is read
+    return rows
+
+
+def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
+    """Read the rows from the header on."""
+    first_line = header.line
+    lines = io.StringIO(text, newline="").readlines()[first_line - 1 :]
+    # A last line of our own shows whether a quote is still open; the strict reader would also refuse `"a" ,b`.
+    reader = csv.reader([*lines, "\n", "end"], delimiter=delimiter, skipinitialspace=True)
+    rows = []
+    line = first_line
+    try:
+        for cells in reader:
+            rows.append(_row(line, cells))
+            line = first_line + reader.line_num
+    except csv.Error:
+        raise TableError(path, f"cannot be read from line {line} on; check its quotes", header.cells) from None
+    if rows[-1].cells != ("end",):
+        detail = f"opens a quote in line {rows[-1].line} and never closes it; close or remove it"
+        raise TableError(path, detail, header.cells)
+    return rows[:-1]
+
+
+def _row(line: int, cells: Sequence[str]) -> Row:
+    return Row(line, tuple(plain_cell(unicodedata.normalize("NFC", cell)) for cell in cells))

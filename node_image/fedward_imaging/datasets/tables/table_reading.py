@@ -1,0 +1,225 @@
+"""Read the classes of a folder's scans from one or several tables, and record how the columns were understood."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.splits.patients import shared_folder_notices
+from fedward_imaging.datasets.splits.split_files import sides_of_folders
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.finding_lists import findings_in, listed_targets, with_finding_columns
+from fedward_imaging.datasets.tables.label_table import Layout, check_header, layout_of, possible_targets, with_rows
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Table, is_named_labels
+from fedward_imaging.datasets.tables.table_search import declared_name, table_side
+from fedward_imaging.datasets.tables.unused_columns import unclear_cell_notices, unused_column_notices
+from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """What tables say about scans.
+
+    Attributes:
+        cases: the scans in their order, and then the rows that name none.
+        wanted: the targets, with one for each finding instead of a column that lists several.
+        findings: for those targets, that column.
+        tables: with a further column for each finding.
+        sources, columns: as in `Folder`.
+    """
+
+    cases: list[Case]
+    wanted: Wanted
+    findings: Mapping[str, str]
+    tables: tuple[Table, ...]
+    notices: tuple[Notice, ...]
+    sources: Mapping[str, str]
+    columns: Mapping[str, tuple[str, ...]]
+
+    def record_in(self, folder: Folder) -> Folder:
+        """Add the tables, and what was found about them, to a folder."""
+        return replace(
+            folder,
+            table=self.tables[0].path,
+            tables=self.tables,
+            findings=self.findings,
+            notices=folder.notices + self.notices,
+            sources={**folder.sources, **self.sources},
+            columns=self.columns,
+        )
+
+
+def has_targets(table: Table, wanted: Wanted) -> bool:
+    """Return whether a table gives any of these targets or, if none is wanted, any at all."""
+    if not wanted:
+        return bool(_offered_targets(table))
+    return any(columns.has_column(table, target) for target in wanted) or bool(listed_targets(table, wanted))
+
+
+def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, description: Description) -> Reading:
+    """Give scans the classes of these targets or, if none is wanted, of every column that could be one.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+    """
+    for table in tables:
+        check_header(table, index)
+    # First, because any later refusal says something about the target's column.
+    check_allowed(wanted, _lists(tables, wanted), description)
+    if wanted:
+        wanted = _one_for_each_finding(tables, wanted)
+    else:
+        offered = _one_for_each_finding(tables, dict.fromkeys(_common_targets(tables, description), ()))
+        wanted = dict(islice(offered.items(), MOST_TARGETS))
+    if len(wanted) > MOST_TARGETS:
+        detail = f"lists {len(wanted)} findings, and a job has at most {MOST_TARGETS} targets"
+        raise tables[0].invalid(f"{detail}; name the findings that you need as targets")
+    lists = _lists(tables, wanted)
+    extended = []
+    for table in tables:
+        lacking = [target for target in lists if not columns.has_column(table, target)]
+        findings = {target: columns.target_column(table, lists[target]) for target in lacking}
+        extended.append(with_finding_columns(table, findings, description))
+        _check_columns(extended[-1], wanted)
+    reading = read_rows(extended, index, wanted, description, lists)
+    return replace(reading, findings=lists)
+
+
+def read_rows(
+    tables: Sequence[Table],
+    index: RowIndex,
+    wanted: Wanted,
+    description: Description,
+    lists: Mapping[str, str] | None = None,
+) -> Reading:
+    """Give scans their patients, their sides, and the classes of exactly these columns."""
+    layouts = [layout_of(table, index, list(wanted), description) for table in tables]
+    cases = list(index.scans)
+    for table, layout in zip(tables, layouts, strict=True):
+        is_plain = len(tables) == 1 and is_named_labels(table.path)
+        side = None if is_plain else table_side(index.root, table.path)
+        for position, case in enumerate(with_rows(table, layout, index, description, side)):
+            placed = replace(case, side=case.side or side) if len(tables) > 1 and layout.split is None else case
+            if position >= len(index.scans):
+                cases.append(placed)
+            elif case.lines and cases[position].lines:
+                choices = [setting("labelTable", declared_name(each.path, description)) for each in tables]
+                raise competing("two tables have a row for one scan", choices)
+            elif case.lines:
+                cases[position] = placed
+    names = listed(table.path.name for table in tables)
+    sources = {"classes": names} if wanted else {}
+    if any(case.patient != scan.patient for case, scan in zip(cases, index.scans, strict=False)):
+        sources["patients"] = names
+    if any(case.side != scan.side for case, scan in zip(cases, index.scans, strict=False)):
+        sources["split"] = names
+    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, _uses(tables[0], layouts[0], lists or {}))
+    reading = _with_folder_sides(reading, index, description)
+    return replace(reading, notices=reading.notices + _notices(reading, layouts[0], index, description))
+
+
+def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
+    """Return the name of the column that lists each target which has no column of its own."""
+    return {name: table.columns[column] for table in tables for name, column in listed_targets(table, wanted).items()}
+
+
+def _common_targets(tables: Sequence[Table], description: Description) -> list[str]:
+    declared = set(map(class_name, description.columns.values()))
+    offered = [name for name in _offered_targets(tables[0]) if class_name(name) not in declared]
+    return [name for name in offered if all(columns.has_column(table, name) for table in tables)]
+
+
+def _offered_targets(table: Table) -> list[str]:
+    plain = set(possible_targets(table))
+    names = [name for column, name in enumerate(table.columns) if name in plain or _is_short_list(table, column)]
+    return list(dict.fromkeys(names))
+
+
+def _is_short_list(table: Table, column: int) -> bool:
+    return bool(table.columns[column]) and 0 < len(findings_in(table, column)) <= MOST_TARGETS
+
+
+def _one_for_each_finding(tables: Sequence[Table], wanted: Wanted) -> Wanted:
+    """Replace a column that lists findings by these, unless the job names its cells as classes."""
+    targets: dict[str, tuple[str, Sequence[str]]] = {}
+    for target, classes in wanted.items():
+        holders = [] if classes else [table for table in tables if columns.has_column(table, target)]
+        findings = [name for table in holders for name in findings_in(table, columns.target_column(table, target))]
+        for name in findings or [target]:
+            targets.setdefault(class_name(name), (name, () if findings else classes))
+    return dict(targets.values())
+
+
+def _check_columns(table: Table, wanted: Wanted) -> None:
+    if not wanted:
+        raise table.invalid(f"has no column of classes in line {table.header.line}; add one, such as diagnosis")
+    for target, classes in wanted.items():
+        column = columns.target_column(table, target)
+        if not classes and (cause := columns.why_no_classes(table, column)):
+            raise table.invalid(f'{cause}, in its column "{target}"; choose a column of classes')
+
+
+def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Description) -> None:
+    """Refuse a target if dataset.json lists others, and neither it nor the column that it is a finding of."""
+    declared = set(map(class_name, description.targets))
+    for target in wanted:
+        if declared and declared.isdisjoint({class_name(target), class_name(lists.get(target, target))}):
+            raise invalid(f'does not list "{target}" under "targets"; choose one of those, or add it')
+
+
+def _with_folder_sides(reading: Reading, index: RowIndex, description: Description) -> Reading:
+    """Follow folders such as train and test. Beside a labels.csv, which has a column for that, only warn of them."""
+    positions = [position for position, case in enumerate(reading.cases) if case.lines and case.images]
+    labelled = [reading.cases[position] for position in positions]
+    sides = sides_of_folders(index.root, labelled)
+    if not any(sides) or any(case.side for case in labelled):
+        return reading
+    if is_named_labels(reading.tables[0].path) and not description.tables and reading.wanted:
+        message = "cases are split by Fedward, although their folders are named like a split"
+        remedy = 'To keep that split, give train, val or test in a column "split" of the table.'
+        names = [case.name for case in labelled]
+        return replace(reading, notices=notice_about(names, NoticeCode.SPLIT_NOT_APPLIED, message, remedy))
+    cases = list(reading.cases)
+    for position, side in zip(positions, sides, strict=True):
+        cases[position] = replace(cases[position], side=side)
+    return replace(reading, cases=cases, sources={**reading.sources, "split": "the folders"})
+
+
+def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:
+    """Return the warnings about the first table; the others have its columns."""
+    table = reading.tables[0]
+    pairs = zip(reading.cases, index.scans, strict=False)
+    # The patients that only join the views of a study do not count as given.
+    cases = [replace(case, patient=scan.patient) if layout.patient is None else case for case, scan in pairs]
+    cases = [case for case in cases if case.table == table.path]
+    used = {layout.case, layout.patient, layout.split, *layout.targets.values()}
+    unused = [column for column in range(len(table.columns)) if column not in used]
+    notices = unused_column_notices(table, unused, cases)
+    if layout.patient is None and "patients" in reading.sources:  # one patient may have several studies
+        notices += shared_folder_notices(description.folder, [case for case in reading.cases if case.lines])
+    return notices + unclear_cell_notices(table, reading.wanted, cases, description)
+
+
+def _uses(table: Table, layout: Layout, lists: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+    """Return the columns by what they are read as."""
+    uses: dict[str, list[str]] = defaultdict(list)
+    roles = {"scans": layout.case, "patients": layout.patient, "split": layout.split}
+    for role, column in roles.items():
+        if column is not None:
+            uses[role].append(table.columns[column] or f"column {column + 1}")
+    for column, name in enumerate(table.columns):
+        if name in lists.values():
+            uses["several findings in a cell, with a target for each"].append(name)
+        elif column in layout.targets.values():
+            uses["classes"] += [] if name in lists else [name]
+        elif column not in roles.values() and (name or table.values(column)):
+            uses["unused"].append(name or f"column {column + 1}")
+    return {use: tuple(names) for use, names in sorted(uses.items(), key=lambda item: item[0] == "unused") if names}

@@ -1,0 +1,132 @@
+"""Find the tables of labels among a folder's files, by declaration, by name, or by what they hold."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.splits.split_files import folder_side
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
+from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels
+from fedward_imaging.datasets.words import folders_of
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
+from fedward_protocol.reasons import Reason, RefusedError
+
+_MOST_TABLES = 32
+"""A folder with a table for each case is not searched to its end."""
+
+
+@dataclass(frozen=True, slots=True)
+class Candidates:
+    """The tables that may give the labels.
+
+    Attributes:
+        are_chosen: by dataset.json or by their name, so they decide whatever they hold.
+        faults: why others cannot be read, whose header names scans.
+    """
+
+    tables: tuple[Table, ...]
+    are_chosen: bool
+    faults: tuple[TableError, ...] = ()
+
+
+def has_table(files: Sequence[Path]) -> bool:
+    """Return whether a folder has a table that is named for labels, even one that cannot be read."""
+    return any(map(is_named_labels, files))
+
+
+def find_tables(root: Path, files: Sequence[Path], description: Description, targets: Sequence[str]) -> Candidates:
+    """Read the tables that dataset.json names, else those named labels.csv, else all others.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if one that is chosen, or that has a target's column, cannot be read.
+    """
+    names = [*targets, *description.columns.values()]
+    if chosen := _declared(files, description) or _named(root, files, description):
+        return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True)
+    tables = []
+    faults = []
+    for path in readable_tables(root, files):
+        try:
+            tables.append(read_label_table(path, names))
+        except TableError as error:
+            if not set(map(class_name, targets)).isdisjoint(map(class_name, error.columns)):
+                raise
+            if any(columns.has_role(name, role) for name in error.columns for role in (columns.FILE, columns.CASE)):
+                faults.append(error)
+        except RefusedError:
+            continue  # nothing shows that it has labels
+    return Candidates(tuple(tables), are_chosen=False, faults=tuple(faults))
+
+
+def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
+    """Return the topmost tables of a data set, without its lists of opt-outs."""
+    paths = [path for path in files if path.suffix.lower() in READABLE_ENDINGS and not path.name.startswith("~$")]
+    paths = [path for path in paths if not may_be_opt_out_list(path.relative_to(root))]
+    return sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]
+
+
+def table_side(root: Path, path: Path) -> str | None:
+    """Return the side that a table is named after, as train.csv and valid/labels.csv are."""
+    return folder_side([*folders_of(root, path), path.stem])
+
+
+def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], description: Description) -> list[Table]:
+    """Return the tables to read among several that fit: one, or one for each side of a split.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if they compete.
+    """
+    # A form for handing in predictions has one class throughout.
+    tables = [table for table in tables if _has_several_classes(table, targets)] or tables
+    if len(tables) < 2 or are_sides(root, [table.path for table in tables]):
+        return list(tables)
+    names = [declared_name(table.path, description) for table in tables]
+    choices = [*names[:4], names]
+    raise competing("several tables name the scans and give classes", [setting("labelTable", each) for each in choices])
+
+
+def declared_name(path: Path, description: Description) -> str:
+    """Return a table's path as dataset.json gives it."""
+    return "/".join((*folders_of(description.folder, path), path.name))
+
+
+def _declared(files: Sequence[Path], description: Description) -> list[Path]:
+    if not description.tables:
+        return []
+    by_name = {declared_name(path, description): path for path in files}
+    names = [name.replace("\\", "/").removeprefix("./") for name in description.tables]
+    if not by_name.keys() >= set(names):
+        raise invalid('has a "labelTable" that is not in the folder; give its path from dataset.json, with its ending')
+    return [by_name[name] for name in dict.fromkeys(names)]
+
+
+def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
+    """Return the topmost labels.csv, or one for each side. A workbook counts only without any."""
+    paths = [] if description.class_folders else list(filter(is_named_labels, files))
+    texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
+    readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]
+    if paths and not readable:
+        detail = f"the labels are in a spreadsheet's own format, which is not read; save the sheet as CSV in {TABLE}"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    depth = min((len(path.parts) for path in readable), default=0)
+    topmost = [path for path in readable if len(path.parts) == depth]
+    if len(topmost) > 1 and not are_sides(root, topmost):
+        detail = f"the folder holds several tables of labels; keep one {TABLE}, or give the folder of one data set"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    return topmost
+
+
+def are_sides(root: Path, paths: Sequence[Path]) -> bool:
+    """Return whether each table is named after another side of a split."""
+    return len({table_side(root, path) for path in paths} - {None}) == len(paths)
+
+
+def _has_several_classes(table: Table, targets: Sequence[str]) -> bool:
+    found = [columns.target_column(table, target) for target in targets if columns.has_column(table, target)]
+    return any(len(set(table.values(column))) > 1 for column in found or range(1, len(table.columns)))

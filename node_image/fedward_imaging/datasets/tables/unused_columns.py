@@ -1,0 +1,154 @@
+"""Warn of what a table seems to say and is not taken to: patients, a split, and the meaning of blanks and -1."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+
+from fedward_imaging.datasets.cases import Case, Notice, notice_about
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.splits.split_files import side_within
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.table import Table
+from fedward_imaging.datasets.words import folder_words
+from fedward_protocol.datasets.classes import Wanted, class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.notices import NoticeCode
+
+_FEWEST_GROUPS = 5
+_LARGEST_GROUP = 30
+"""On average. Fewer or larger groups are categories, such as scanners or parts of the body."""
+_OF_ONE_CLASS = 0.9
+_CHANCE = 1e-3
+"""The groups of a column have one class each by chance with at most this probability."""
+_CODE = re.compile(r"[^\W\d_]+[\W_]?\d{2,}[\w.-]*")
+_MOSTLY = 0.9
+_MANY_BLANKS = 0.1
+
+
+def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn about columns that seem to give the patients or the split that the cases lack.
+
+    Args:
+        table: one of labels.
+        unused: its columns that are read as nothing.
+        cases: those that have a row in it, with the patients and sides that they had before.
+    """
+    rows = {row.line: row for row in table.rows}
+    names = [case.name for case in cases]
+    cells = {column: [caseless(rows[case.lines[0]].cells[column]) for case in cases] for column in unused}
+    notices: tuple[Notice, ...] = ()
+    likeness = {column: _patient_likeness(table.columns[column], cells[column], cases) for column in unused}
+    if not any(case.patient for case in cases) and any(likeness.values()):
+        notices += notice_about(
+            names,
+            NoticeCode.SAME_PATIENT_SUSPECTED,
+            "cases may fall on both sides of the split, because a column that seems to name patients is not used",
+            "If it names patients, or lesions that must stay together, add to dataset.json:",
+            setting("patientColumn", table.columns[max(likeness, key=likeness.__getitem__)]),
+        )
+    sided = [column for column in unused if _holds_sides(cells[column])]
+    named = [column for column in unused if _names_folds(table.columns[column], cells[column])]
+    if not any(case.side for case in cases) and (sided or named):
+        notices += notice_about(
+            names,
+            NoticeCode.SPLIT_NOT_APPLIED,
+            "cases are split by Fedward, because a column that seems to give a split or folds is not used",
+            f"To keep that split, {'add' if sided else 'write train, val or test in it, and add'} to dataset.json:",
+            setting("splitColumn", table.columns[(sided or named)[0]]),
+        )
+    return notices
+
+
+def unclear_cell_notices(
+    table: Table, wanted: Wanted, cases: Sequence[Case], description: Description
+) -> tuple[Notice, ...]:
+    """Warn about -1 and blanks among flags, which often stand for "uncertain" and "not found", unless declared."""
+    rows = {row.line: row for row in table.rows}
+    uncertain: dict[str, list[str]] = {}
+    blank: dict[str, list[str]] = {}
+    for target, classes in wanted.items():
+        column = columns.target_column(table, target)
+        by_value = defaultdict(list)
+        for case in cases:
+            by_value[class_name(rows[case.lines[0]].cells[column])].append(case.name)
+        values = {value for value in by_value if columns.class_in(value)}
+        declared = columns.meanings(target, description)
+        # Of only -1 and 1, the first is "no".
+        is_third = "-1" in values and (len(values) > 2 or "" in by_value) and _are_numbers(values)
+        if is_third and "-1" not in declared and (not classes or "-1" in classes):
+            uncertain[target] = by_value["-1"]
+        are_flags = values <= {"-1", "0", "1"} or len(values) == 1
+        if are_flags and "" not in declared and len(by_value.get("", ())) >= max(1, _MANY_BLANKS * len(cases)):
+            blank[target] = by_value[""]
+    return notice_about(
+        _all_of(uncertain),
+        NoticeCode.CELLS_UNCLEAR,
+        f"-1 often means uncertain, and counts as a class of its own in {listed(uncertain)}",
+        'Give the class that it stands for in dataset.json, such as "1" or "-1", or leave these cells out with:',
+        setting("cellValues", {"-1": None}),
+    ) + notice_about(
+        _all_of(blank),
+        NoticeCode.CELLS_UNCLEAR,
+        f"blank cells often mean that nothing was found, and count as unknown in {listed(blank)}",
+        "Give the class that they stand for in dataset.json, or null if they are unknown:",
+        setting("cellValues", {"": "0"}),
+    )
+
+
+def _all_of(cases: Mapping[str, Sequence[str]]) -> list[str]:
+    return sorted({name for names in cases.values() for name in names})
+
+
+def _are_numbers(values: set[str]) -> bool:
+    return all(value.isdecimal() for value in values - {"-1"})
+
+
+def _holds_sides(cells: Sequence[str]) -> bool:
+    sides = [side_within(cell) for cell in cells if cell]
+    return len(set(sides) - {None}) > 1 and sum(map(bool, sides)) >= _MOSTLY * len(sides)
+
+
+def _names_folds(name: str, cells: Sequence[str]) -> bool:
+    return columns.has_role(name, columns.PERHAPS_SPLIT) and 1 < len(set(filter(None, cells))) < len(cells)
+
+
+def _patient_likeness(name: str, cells: Sequence[str], cases: Sequence[Case]) -> int:
+    """Rank a column by its name, by values that look like codes, and by groups of one class. 0 is not like it."""
+    groups = defaultdict(list)
+    for cell, case in zip(cells, cases, strict=True):
+        if columns.class_in(cell):
+            groups[cell].append(case)
+    # Rows that repeat, or that label several views, join nothing new.
+    joining = [group for group in groups.values() if len({case.lines[0] for case in group}) > 1]
+    if len(groups) < 2 or not joining or not name:
+        return 0
+    is_named = columns.has_role(name, columns.PERHAPS_PATIENT)
+    if not is_named and not (len(groups) >= _FEWEST_GROUPS and _LARGEST_GROUP * len(groups) >= len(cases) > 0):
+        return 0
+    is_sparse = 2 * sum(map(len, groups.values())) < len(cases)
+    are_many = 4 * len(groups) >= len(cases) or len(groups) > 8 * _FEWEST_GROUPS
+    are_codes = folder_words(name)[-1:] == ("id",) or all(map(_CODE.fullmatch, groups))
+    has_one_class = _are_of_one_class(joining, cases)
+    is_suspect = is_named or (are_many and not is_sparse and (are_codes or has_one_class))
+    return 4 * is_named + 2 * are_codes + has_one_class if is_suspect else 0
+
+
+def _are_of_one_class(groups: Sequence[Sequence[Case]], cases: Sequence[Case]) -> bool:
+    """Return whether the cases of a group share their classes, more often than those of equal age would."""
+
+    def classes(case: Case) -> frozenset[tuple[str, str]]:
+        return frozenset(case.classes.items())
+
+    shares = [count / len(cases) for count in Counter(map(classes, cases)).values()]
+    pure = [group for group in groups if len(set(map(classes, group))) == 1]
+    sizes = Counter(map(len, pure))
+    chances = {size: max(sum(share**size for share in shares), 1e-300) for size in {*map(len, groups)}}
+    expected = sum(chances[len(group)] for group in groups)
+    is_beyond_chance = sum(count * math.log(chances[size]) for size, count in sizes.items()) < math.log(_CHANCE)
+    mixed = len(groups) - len(pure)
+    return len(pure) >= _OF_ONE_CLASS * len(groups) and is_beyond_chance and 4 * mixed <= len(groups) - expected

@@ -1,0 +1,134 @@
+"""Read every case, and find those that are damaged, labelled by another convention, or copies."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from typing import Any
+
+from numpy.typing import NDArray
+
+from fedward.preparation import Preparation
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.voxels.label_maps import read_label_map
+from fedward_imaging.datasets.voxels.scans import Scan, read_case, with_images
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.reasons import Reason, RefusedError
+
+
+def check(
+    folder: Folder, channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1
+) -> list[Checked[T]]:
+    """Read every case in full, so that a damaged file shows now and not in round 30.
+
+    Args:
+        folder: the cases.
+        channels: those that a case must have.
+        keep: called with each case that is sound by itself.
+        threads: number of cases read at a time.
+    """
+    preparation = Preparation(len(folder.cases))
+
+    def check_case(case: Case) -> Checked[T]:
+        checked = _check_case(folder, case, channels, keep)
+        preparation.advance()
+        return checked
+
+    with ThreadPoolExecutor(threads) as readers:
+        found = list(readers.map(check_case, folder.cases))
+    if folder.targets:
+        return _mark_copies(found)
+    known = frozenset({0}).union(*folder.labels.values())
+    doubt = _doubt(folder, known, [each.values for each in found if each.values is not None])
+    for index, each in enumerate(found):
+        if each.problem is None and each.values is not None and (doubt or each.values - known):
+            stray = _listed(each.values - known)
+            detail = f"a label map has values that are no labels: {stray}; relabel it, or name them in dataset.json"
+            found[index] = Checked(each.case, each.values, doubt or RefusedError(Reason.LABEL_CONVENTION, detail))
+    return _mark_copies(found)
+
+
+def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
+    """Mark the 2D images or the volumes as unusable, whichever are fewer: a job for the others skips them."""
+    kinds = [each.is_flat for each in found if each.is_usable]
+    is_flat = 2 * sum(kinds) > len(kinds)
+    odd = "a volume among 2D images" if is_flat else "a 2D image among volumes"
+    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}; move it to a data set of its own")
+    return [
+        each if each.problem or each.is_flat == is_flat else Checked(each.case, each.values, problem) for each in found
+    ]
+
+
+def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
+    values = None
+    try:
+        if folder.targets:
+            values = frozenset[int]()
+            scan = read_case(folder, case, channels)
+            label_digest = _digest_of_classes(case)
+        else:
+            label_map = read_label_map(case, folder.labels, folder.undrawn)
+            values = label_map.present
+            scan = with_images(label_map, case, channels)
+            del label_map
+            label_digest = _digest([scan.labels])
+        image_digest = _digest(scan.image)
+        is_flat = scan.labels.shape[2] == 1
+        return Checked(case, values, None, keep(case, scan), scan.findings, image_digest, label_digest, is_flat=is_flat)
+    except RefusedError as problem:
+        # A new error, because the traceback of this one holds the case's voxels.
+        return Checked(case, values, RefusedError(problem.reason, problem.detail))
+
+
+def _digest(arrays: Iterable[NDArray[Any]]) -> str:
+    digest = hashlib.sha256()
+    for array in arrays:
+        digest.update(repr(array.shape).encode())
+        digest.update(array.ravel(order="F").data)
+    return digest.hexdigest()
+
+
+def _digest_of_classes(case: Case) -> str:
+    classes = sorted((class_name(target), class_name(name)) for target, name in case.classes.items())
+    return hashlib.sha256(ascii(classes).encode()).hexdigest()
+
+
+def _mark_copies(found: list[Checked[T]]) -> list[Checked[T]]:
+    """Of equal cases, keep the one with the shortest name."""
+    originals: dict[tuple[str | None, str | None], Checked[T]] = {}
+    for each in sorted(found, key=lambda each: len(each.case.name)):
+        originals.setdefault((each.image_digest, each.label_digest), each)
+    marked = []
+    for each in found:
+        original = originals[each.image_digest, each.label_digest]
+        is_copy = each.problem is None and original is not each
+        marked.append(replace(each, kept=None, copy_of=original.case.name) if is_copy else each)
+    return marked
+
+
+def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
+    """Return why the label maps as a whole do not match the format's labels.
+
+    A single stray value costs its case. A wrong convention would train an empty or wrong class without any other sign.
+    """
+    strange = [values - known for values in found if values - known]
+    present = frozenset().union(*found)
+    detail, advice = "", "relabel these maps, or correct data.format or dataset.json"
+    if folder.labels == RELEASES.get(folder.format):
+        enhancing, rival, other = (3, 4, "brats2021") if folder.format == "brats2023" else (4, 3, "brats2023")
+        if rival in present and enhancing not in present:
+            detail = f"there is label {rival} and no label {enhancing}"
+            advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
+    if not detail and 2 * len(strange) > len(found):
+        detail = f"{len(strange)} of {len(found)} label maps hold {_listed(frozenset().union(*strange))}"
+        detail += f", which {folder.format} does not name"
+    if not detail and found and present <= {0}:
+        detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"
+    return RefusedError(Reason.LABEL_CONVENTION, f"{detail}; {advice}") if detail else None
+
+
+def _listed(values: Collection[int]) -> str:
+    return "label " + ", ".join(map(str, sorted(values)[:5]))

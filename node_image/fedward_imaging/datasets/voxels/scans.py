@@ -1,0 +1,183 @@
+"""Read a case into memory: all channels and the labels on the grid of the first channel."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume
+from fedward_imaging.datasets.names import is_ct, plain_channel
+from fedward_imaging.datasets.voxels.colours import colour_index
+from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
+from fedward_imaging.io.alignment import align
+from fedward_imaging.io.grids import Affine, Grid
+from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
+from fedward_imaging.io.reading import read_file
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+_MOST_OF_BORDER = 0.75
+
+
+@dataclass(frozen=True, slots=True)
+class Scan:
+    """A case in memory, on the right-anterior-superior axes closest to its own. A 2D image has Z = 1.
+
+    Attributes:
+        image: float32 (channels, X, Y, Z).
+        labels: uint16 (X, Y, Z).
+        affine: voxel indices to millimetres, 4 × 4.
+        legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
+        findings: what deserves a warning.
+        is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
+    """
+
+    image: NDArray[np.float32]
+    labels: NDArray[np.uint16]
+    affine: Affine
+    legend: Labels = field(default_factory=dict)
+    findings: frozenset[NoticeCode] = frozenset()
+    is_turned: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Images:
+    """A scan without labels; `grid` is that of its first channel's file."""
+
+    image: NDArray[np.float32]
+    affine: Affine
+    grid: Grid
+    findings: frozenset[NoticeCode] = frozenset()
+
+    @property
+    def is_turned(self) -> bool:
+        return self.grid.is_turned
+
+
+def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
+    """Read a case's images and labels. For classification, the label map is empty.
+
+    Raises:
+        RefusedError: LABEL_MISSING, LABEL_CONVENTION, MODALITY_MISSING, CASE_UNREADABLE, AFFINE_MISMATCH.
+    """
+    if folder.targets:
+        images = read_images(case, channels)
+        labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
+        return Scan(images.image, labels, images.affine, findings=images.findings, is_turned=images.is_turned)
+    return with_images(read_label_map(case, folder.labels, folder.undrawn), case, channels)
+
+
+def read_images(case: Case, channels: Sequence[str]) -> Images:
+    """Read a case's images exactly as training does.
+
+    Raises:
+        RefusedError: MODALITY_MISSING, CASE_UNREADABLE, AFFINE_MISMATCH.
+    """
+    if case.fault and case.fault[0] not in (Reason.LABEL_MISSING, Reason.LABEL_CONVENTION):
+        raise RefusedError(*case.fault)
+    findings: set[NoticeCode] = set()
+    image, reference = _read_channels(case, channels, findings)
+    return Images(image, reference.affine, reference.grid, frozenset(findings))
+
+
+def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Scan:
+    """Read a case's images, and place its labels on their grid."""
+    findings = set(label_map.findings)
+    image, reference = _read_channels(case, channels, findings)
+    aligned = align(label_map.file, reference, ("the label map", channels[0]), findings)
+    labels = np.asfortranarray(reference.grid.to_ras(aligned[..., 0]), np.uint16)
+    if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
+        labels = labels.copy(order="F")
+    if _has_label_for_background(labels, label_map.legend):
+        findings.add(NoticeCode.LABEL_COVERS_MOST)
+    return Scan(image, labels, reference.affine, label_map.legend, frozenset(findings))
+
+
+def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> bool:
+    """Return whether one label covers most of a scan and nearly all of its border, as in an inverted mask."""
+    counts = np.bincount(border_of(labels))
+    value = int(counts.argmax())
+    if not value or value in legend.get(IGNORE, ()) or counts[value] < _MOST_OF_BORDER * counts.sum():
+        return False
+    return bool(2 * np.count_nonzero(labels == value) > labels.size)
+
+
+def read_labels(case: Case) -> tuple[NDArray[np.uint16], ImageFile]:
+    """Read the values of a case's label map, for `read_scan`. Only `read_case` follows masks and segments by name."""
+    file = read_label_map(replace(case, masks={}), {}).file
+    return file.grid.to_ras(file.values[..., 0]).astype(np.uint16), file
+
+
+def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], label_file: ImageFile) -> Scan:
+    """Read a case's images and check that they lie on the grid of what `read_labels` returned."""
+    file = replace(label_file, values=label_file.grid.from_ras(labels)[..., None])
+    return with_images(LabelMap(file, {}, frozenset()), case, channels)
+
+
+def _read_channels(
+    case: Case, channels: Sequence[str], findings: set[NoticeCode]
+) -> tuple[NDArray[np.float32], ImageFile]:
+    """Return the image, and the first channel's file without its voxels."""
+    channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
+    if missing := [channel for channel in channels if channel not in case.images]:
+        raise RefusedError(Reason.MODALITY_MISSING, f"a case has no {', '.join(missing)}; add or rename the file")
+    path = case.images[channels[0]].path
+    file = read_file(path)
+    reference = replace(file, values=np.empty(0))
+    shape = file.grid.to_ras(file.values).shape[:3]
+    # X varies fastest, as in the files: reordering a large scan takes longer than reading it.
+    image = np.moveaxis(np.empty((*shape, len(channels)), np.float32, order="F"), 3, 0)
+    for channel, target in zip(channels, image, strict=True):
+        volume = case.images[channel]
+        if volume.path != path:
+            path = volume.path
+            file = read_file(path)
+        if file.segments:
+            raise unreadable(f"{channel} is a segmentation; give the scan that it was drawn on")
+        aligned = replace(file, values=align(file, reference, (channel, channels[0]), findings))
+        with np.errstate(over="ignore"):
+            target[...] = reference.grid.to_ras(_channel(aligned, volume, channel, findings))
+        if file.values.dtype.kind == "f":
+            _fill(target, channel, findings)
+    if not image.any():
+        raise unreadable("all images of a case are empty; export them again")
+    return image, reference
+
+
+def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCode]) -> NDArray[Any]:
+    values = file.values
+    count = values.shape[3]
+    expected = 1 if volume.channel is None else volume.channels
+    colour = colour_index(name)
+    is_grey_picture = file.is_raster and count == 1
+    if colour is not None and (file.is_colour or is_grey_picture):
+        return values[..., colour if file.is_colour else 0]
+    if file.is_colour and expected == 1:
+        if (values == values[..., :1]).all():
+            return values[..., 0]
+        findings.add(NoticeCode.COLOUR_DROPPED)
+        return np.asarray(values @ LUMA)
+    if expected is not None and count > expected:
+        raise unreadable(
+            f"{name} has {count} volumes instead of {expected}; name each as a channel, or keep {expected}"
+        )
+    if (volume.channel or 0) >= count:
+        raise RefusedError(Reason.MODALITY_MISSING, f"an image has {count} channels, too few to hold {name}")
+    return values[..., volume.channel or 0]
+
+
+def _fill(values: NDArray[np.float32], name: str, findings: set[NoticeCode]) -> None:
+    """Replace NaN by the background, which is 0 except in CT, and infinity by the extreme values."""
+    if np.isfinite([values.min(), values.max()]).all():
+        return
+    is_finite = np.isfinite(values)
+    if not is_finite.any():
+        raise unreadable(f"all {values.size} voxels of {name} are NaN or infinite; export it again")
+    lowest = float(values.min(where=is_finite, initial=np.inf))
+    highest = float(values.max(where=is_finite, initial=-np.inf))
+    np.nan_to_num(values, copy=False, nan=lowest if is_ct(name) else 0, neginf=lowest, posinf=highest)
+    findings.add(NoticeCode.VALUES_FILLED)
