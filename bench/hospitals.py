@@ -31,7 +31,7 @@ from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
 from bench.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
 from bench.paper import SHARING, read_plan
-from fedward_cli.results import OWN_MODELS
+from fedward_cli.records import OWN_MODELS
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights

@@ -31,8 +31,8 @@ from bench.light_site import LightSite
 from bench.operator import heartbeats, make_federation
 from fedward_cli.cluster.kubectl import apply
 from fedward_cli.cluster.sites import rights
+from fedward_cli.folders.run import Folder
 from fedward_cli.local.processes import Ports
-from fedward_cli.runs.folder import Folder
 from fedward_protocol.pki import Identity
 
 JOB = "many"

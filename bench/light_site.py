@@ -10,7 +10,7 @@ from pathlib import Path
 
 import grpc
 
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
 from fedward_node.trainer.session import BACKOFF, Decision, GatewayClient, Session, decide, explain
 from fedward_protocol import rpc
 from fedward_protocol.files import FileDigest

@@ -15,7 +15,7 @@ import nibabel
 import numpy as np
 
 from bench import Row
-from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_protocol.plan import Plan
 
 TRAINER = ("-m", "fedward_node.trainer")

@@ -23,7 +23,7 @@ from monai.losses import DiceFocalLoss
 from bench import Row
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.run import run_local
-from fedward_cli.runs.progress import Progress
+from fedward_cli.observation.progress import Progress
 from fedward_cli.terminal.view import View
 from fedward_node.trainer.programs import segmentation
 from fedward_protocol.plan import Plan

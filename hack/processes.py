@@ -13,12 +13,12 @@ from typing import Any
 
 import yaml
 
+from fedward_cli.folders.run import Folder, begin
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.local.credentials import write_job_tokens
 from fedward_cli.local.processes import Addresses, Command, Commands, Ports
-from fedward_cli.runs.folder import Folder, begin
-from fedward_cli.runs.observe import observe
+from fedward_cli.observation.observe import observe
 from fedward_protocol.pki import Authority, Identity, aggregator_name, gateway_name
 from fedward_protocol.wire import federation_pb2 as pb
 

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any, Literal, TypeAlias, TypedDict
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.plan import notes
+from fedward_cli.folders.run import Folder
 from fedward_cli.local.numbering import run_folder
+from fedward_cli.local.plan import notes
 from fedward_cli.local.request import Request, override
 from fedward_cli.local.run import run_local
-from fedward_cli.results import REPORT, RESULT, Result, read_result, read_rounds, scores_of
-from fedward_cli.runs.folder import Folder
+from fedward_cli.records import REPORT, RESULT, Result, read_result, read_rounds, scores_of
 from fedward_cli.terminal import summary
 from fedward_cli.terminal.view import Lines, View
 
@@ -63,7 +63,7 @@ class Run:
         return self.folder / REPORT
 
     def scores(self) -> list[dict[str, Any]]:
-        """Return the delivered model's scores and intervals, as rows with the fields of `results.Score`."""
+        """Return the delivered model's scores and intervals, as rows with the fields of `records.Score`."""
         return [score.model_dump() for score in scores_of(self.result)]
 
     def history(self) -> list[Measurement]:

@@ -14,14 +14,14 @@ try:
 except ImportError:
     sys.exit(f"error: this command needs typer; install it with: {install_command('cli')}")
 
+from fedward_cli.commands import deprecated_cluster
+from fedward_cli.commands import deprecated_local as deprecated
 from fedward_cli.commands.audit import audit, verify
 from fedward_cli.commands.options import Arguments, Job, Namespace, Overrides, Rounds, Sites, Source
 from fedward_cli.commands.phantom import phantom
 from fedward_cli.commands.results import report, track, watch
 from fedward_cli.commands.run import plan, run
 from fedward_cli.commands.terminal import warn
-from fedward_cli.deprecated import cluster as deprecated_cluster
-from fedward_cli.deprecated import local as deprecated
 from fedward_cli.errors import BAD_INPUT, FAILED, InputError
 from fedward_imaging.training.openmp import limit_spinning
 

@@ -7,16 +7,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fedward_cli.results import Classification, ClassifiedTarget, Segmentation
+from fedward_cli.records import Classification, ClassifiedTarget, Segmentation
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.tasks import TaskName
 
 if TYPE_CHECKING:
-    from fedward_cli.prediction.model import TrainedModel
+    from fedward_cli.folders.run import Folder
+    from fedward_cli.folders.trained_model import TrainedModel
     from fedward_cli.prediction.options import Options
-    from fedward_cli.runs.folder import Folder
 
 
 Thresholds = Mapping[str, float]
@@ -74,7 +74,7 @@ def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
 
 
 def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
-    from fedward_cli.runs.label_values import write_label_values
+    from fedward_cli.folders.label_values import write_label_values
 
     write_label_values(out, plan.data, folders)
 
@@ -92,7 +92,7 @@ def _describe_segmentation(plan: Plan, _: Thresholds) -> TaskRecords:
 
 
 def _write_segmentation(folder: Folder, plan: Plan, _: Thresholds) -> None:
-    from fedward_cli.runs.bundles import write_monai_bundle
+    from fedward_cli.folders.bundles import write_monai_bundle
 
     write_monai_bundle(folder, plan)
 
@@ -157,13 +157,13 @@ def _describe_classification(plan: Plan, thresholds: Thresholds) -> TaskRecords:
 
 
 def _write_classifier(folder: Folder, plan: Plan, thresholds: Thresholds) -> None:
-    from fedward_cli.runs.bundles import write_classifier_bundle
+    from fedward_cli.folders.bundles import write_classifier_bundle
 
     write_classifier_bundle(folder, plan, thresholds)
 
 
 def _classify(model: TrainedModel, options: Options) -> bool:
-    from fedward_cli.prediction.classes import classify_all
+    from fedward_cli.prediction.classification import classify_all
 
     return classify_all(model, options)
 

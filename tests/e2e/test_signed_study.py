@@ -11,7 +11,7 @@ from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
 from tests.process.test_signed_study import LEAVING, training_patients
 
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 from fedward_node.gateway.audit import read_records
 from fedward_protocol.tensors import read_tensors
 

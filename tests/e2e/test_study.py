@@ -7,7 +7,7 @@ from hack.federation.installation import RESEARCH, ended
 from sklearn.metrics import roc_auc_score
 from tests.process import study_program
 
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.e2e

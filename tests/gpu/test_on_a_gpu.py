@@ -15,7 +15,7 @@ from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import brats
 
 from fedward.gpu_memory import is_gpu_out_of_memory
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 

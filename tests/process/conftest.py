@@ -13,7 +13,7 @@ from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
 from tests.process.toy_federation import federate
 
 from fedward_cli.local.processes import Ports
-from fedward_cli.results import Result
+from fedward_cli.records import Result
 from fedward_cli.tracking.track import ENVIRONMENT
 
 

@@ -8,7 +8,7 @@ import pytest
 from tests.process.test_built_in_runs import fedward
 from tests.unit.cli.scans import LABELS, write_site
 
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 from fedward_node.gateway.audit import verify
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]

@@ -14,7 +14,7 @@ from tests.unit.cli.scans import LABELS, write_site
 from fedward_cli.data.phantom import Site, write_sites
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.yaml_text import dump_all
-from fedward_cli.results import read_closed, read_result
+from fedward_cli.records import read_closed, read_result
 from fedward_node.gateway.audit import verify
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]

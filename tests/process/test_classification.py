@@ -16,7 +16,7 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.yaml_text import dump_all
-from fedward_cli.results import read_result, read_rounds
+from fedward_cli.records import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from fedward_cli import api
-from fedward_cli.results import read_rounds
+from fedward_cli.records import read_rounds
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
 

@@ -10,8 +10,8 @@ import pytest
 from sklearn.metrics import roc_auc_score
 from tests.process import study_program
 
-from fedward_cli.results import read_result
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import read_result
 from fedward_server.export import reading
 
 pytestmark = pytest.mark.process

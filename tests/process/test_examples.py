@@ -17,7 +17,7 @@ from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDp
 from dp_accounting.rdp import RdpAccountant
 
 from fedward import Task
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/training-programs.md"

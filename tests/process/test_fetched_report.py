@@ -18,7 +18,7 @@ from tests.process.toy_federation import PROGRAM
 from fedward_cli.cluster.fetch import fetch
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.errors import InputError
-from fedward_cli.results import METRICS, Result, read_result, read_rounds
+from fedward_cli.records import METRICS, Result, read_result, read_rounds
 
 pytestmark = pytest.mark.process
 

@@ -12,8 +12,8 @@ from hack.kube.waiting import wait_until
 from safetensors.numpy import load_file
 from tests import releases
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.local.processes import Ports, environment
-from fedward_cli.runs.folder import Folder
 from fedward_cli.study.audit_summary import Summary
 from fedward_node.gateway.audit import read_records, verify
 

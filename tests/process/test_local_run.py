@@ -19,7 +19,7 @@ from tests.process.toy_federation import PROGRAM, SITES, documents, federate
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.run import run_local
-from fedward_cli.results import METRICS, Result, read_result, read_rounds
+from fedward_cli.records import METRICS, Result, read_result, read_rounds
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
 

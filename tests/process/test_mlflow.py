@@ -21,8 +21,8 @@ from tests.process.mlflow_proxy import FaultyProxy
 from tests.process.toy_federation import documents, federate
 from tests.unit.cli.tracked import SITES, write_rounds
 
-from fedward_cli.results import ModelRecord, Problem, Result, write_record
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import ModelRecord, Problem, Result, write_record
 from fedward_cli.terminal.view import Lines
 from fedward_cli.tracking.mlflow_run import JOB_TAG, ROUND_TAG, RunLogger, TrackingError, explain
 

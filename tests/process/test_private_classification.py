@@ -12,7 +12,7 @@ from tests.unit.imaging.classification.factories import (
     write_pictures,
 )
 
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 

@@ -7,7 +7,7 @@ from tests.process.test_classification import fedward
 from tests.unit.cli.scans import write_site
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
-from fedward_cli.results import read_result
+from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 

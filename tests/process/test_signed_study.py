@@ -12,9 +12,9 @@ from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.privacy.account import account_of
-from fedward_cli.results import read_result
-from fedward_cli.runs.folder import Folder
+from fedward_cli.records import read_result
 from fedward_cli.study.leaving import what_leaves
 from fedward_node.gateway.audit import read_records
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients

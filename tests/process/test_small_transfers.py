@@ -14,11 +14,11 @@ from tests.process import fine_tuning_program
 from tests.process.fine_tuning_program import HEAD, initial_model, step
 from tests.process.toy_federation import SITES, documents, federate
 
-from fedward_cli.jobs.plan import plan_document
+from fedward_cli.folders.run import Folder, begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.plan import plan_document
 from fedward_cli.local.processes import Addresses, Commands, Ports
-from fedward_cli.results import read_closed, read_rounds
-from fedward_cli.runs.folder import Folder, begin
+from fedward_cli.records import read_closed, read_rounds
 from fedward_cli.terminal.view import Lines
 from fedward_cli.tracking.points import points_of
 from fedward_server.journal import read_events

@@ -6,7 +6,7 @@ import pytest
 from tests import releases
 from tests.process.toy_federation import documents
 
-from fedward_cli.results import read_closed, read_result
+from fedward_cli.records import read_closed, read_result
 from fedward_node.gateway.audit import verify
 
 pytestmark = pytest.mark.process

@@ -11,9 +11,9 @@ import pytest
 from hack.kube.waiting import wait_until
 from tests.process.hospital import SITE
 
-from fedward_cli.results import read_closed, read_rounds
-from fedward_cli.runs.folder import locked
-from fedward_cli.runs.observe import History, observe
+from fedward_cli.folders.run import locked
+from fedward_cli.observation.observe import History, observe
+from fedward_cli.records import read_closed, read_rounds
 
 LIBRARY = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None)
 pytestmark = [

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from fedward_cli.jobs.job_file import JobFile, load_job
 from fedward_cli.local.run import run_local
-from fedward_cli.results import Result
+from fedward_cli.records import Result
 from fedward_cli.terminal.view import View
 
 PROGRAM = Path(__file__).parent / "toy_program.py"

@@ -26,9 +26,9 @@ from fedward_cli.cluster.kubectl import (
 )
 from fedward_cli.cluster.watch import of_job
 from fedward_cli.errors import InputError
-from fedward_cli.results import Problem, read_closed, read_rounds
-from fedward_cli.runs.folder import Folder, locked
-from fedward_cli.runs.outcome import Ending, State, write_ended_job
+from fedward_cli.folders.run import Folder, locked
+from fedward_cli.observation.outcome import Ending, State, write_ended_job
+from fedward_cli.records import Problem, read_closed, read_rounds
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
 from fedward_operator import conditions, naming

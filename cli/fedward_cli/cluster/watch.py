@@ -6,8 +6,8 @@ import time
 from collections.abc import Callable, Iterator
 
 from fedward_cli.cluster.kubectl import JOBS, ClusterError, ForbiddenError, Kubectl, Object, find, find_job, kubectl
-from fedward_cli.results.metrics import shown_overall
-from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.observation.progress import Progress, SiteProgress
+from fedward_cli.records.metrics import shown_overall
 from fedward_operator import conditions
 from fedward_operator.diagnosis import printable
 

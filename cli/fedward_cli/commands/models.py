@@ -68,7 +68,7 @@ def get(
 
     Exits with 1 if the hospital's local layers are missing; the other files are still written.
     """
-    from fedward_cli.models.folder import write_folder
+    from fedward_cli.folders.site_copy import write_folder
     from fedward_cli.models.listing import choose_model
     from fedward_cli.models.stores import open_store
     from fedward_cli.models.summary import describe

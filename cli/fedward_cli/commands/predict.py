@@ -47,7 +47,7 @@ def predict(
     classifier writes predictions.csv. Exits with 1 if a scan failed; the others are still written.
     """
     require("node", "fedward predict")
-    from fedward_cli.prediction.model import open_model
+    from fedward_cli.folders.trained_model import open_model
     from fedward_cli.prediction.options import Options
     from fedward_cli.tasks import commands_of
     from fedward_protocol.kept_models import MODEL

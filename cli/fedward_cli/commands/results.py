@@ -73,8 +73,8 @@ def report(
 
 
 def _compare(jobs: list[str], out: Path | None, namespace: str | None, output: Format) -> None:
+    from fedward_cli.records import scores_of
     from fedward_cli.report.comparison import Comparison
-    from fedward_cli.results import scores_of
 
     # A path is a folder even with --namespace, so that local runs can be compared with a cluster's.
     remote = {job: Path("runs") / job for job in jobs if not is_folder(job, None if "/" in job else namespace)}

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from fedward_cli.commands import deprecated_local as deprecated
 from fedward_cli.commands.options import (
     Arguments,
     Effort,
@@ -22,13 +23,12 @@ from fedward_cli.commands.options import (
     TrainAlone,
 )
 from fedward_cli.commands.terminal import progress_view, warn
-from fedward_cli.deprecated import local as deprecated
 from fedward_cli.deprecated.output import Format, Output, show
 from fedward_cli.errors import FAILED, INTERRUPTED, printable
 
 if TYPE_CHECKING:
     from fedward_cli.jobs.job_file import JobFile
-    from fedward_cli.results import Result
+    from fedward_cli.records import Result
 
 
 def register(app: typer.Typer) -> None:
@@ -90,8 +90,8 @@ def run(
         _save(request.job(), save)
         return
     from fedward_cli.deprecated.metrics_page import MetricsPage
-    from fedward_cli.jobs.plan import notes
     from fedward_cli.local.numbering import run_folder
+    from fedward_cli.local.plan import notes
     from fedward_cli.local.run import run_local
 
     job = request.job_to_run(out)
@@ -124,7 +124,7 @@ def plan(
     """Check a job, and print its plan as YAML: all defaults, and each automatic choice with its reason."""
     from fedward_cli.deprecated.documents import of_plan
     from fedward_cli.jobs.automatic import configure_job
-    from fedward_cli.jobs.plan import caveats, plan_document
+    from fedward_cli.local.plan import caveats, plan_document
     from fedward_cli.local.request import Request
 
     request = Request(

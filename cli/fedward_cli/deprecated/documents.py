@@ -11,8 +11,8 @@ import typer
 
 from fedward_cli.deprecated.output import Format, show_next
 from fedward_cli.deprecated.run_folder import read_progress
-from fedward_cli.results import Problem, read_result
-from fedward_cli.runs.progress import Progress
+from fedward_cli.observation.progress import Progress
+from fedward_cli.records import Problem, read_result
 from fedward_cli.terminal.remaining import RemainingTime
 from fedward_cli.terminal.view import View
 
@@ -120,7 +120,7 @@ def of_verdict(log: Path, verdict: Verdict) -> Document:
 
 def of_plan(job: JobFile) -> Document:
     """Return the document of `plan`."""
-    from fedward_cli.jobs.plan import notes, site_settings
+    from fedward_cli.local.plan import notes, site_settings
 
     if not job.policies:
         return _of_plan_for_hub(job)

@@ -10,11 +10,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from fedward_cli.errors import InputError, printable
+from fedward_cli.folders.run import Folder, is_in_use
+from fedward_cli.observation.progress import Progress, SiteProgress
+from fedward_cli.records import RESULT, read_result, read_rounds, shown_metric
+from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.report.data import curves, mean_curve
-from fedward_cli.results import RESULT, read_result, read_rounds, shown_metric
-from fedward_cli.results.rounds import pooled_aucs
-from fedward_cli.runs.folder import Folder, is_in_use
-from fedward_cli.runs.progress import Progress, SiteProgress
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 _POLL_S = 1.0

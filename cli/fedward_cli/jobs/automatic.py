@@ -13,13 +13,13 @@ from pydantic import ValidationError
 
 from fedward_autoconfig.inheritance import inherited_fields
 from fedward_cli.errors import InputError, damaged, visible
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
 from fedward_cli.jobs.site_data import survey_sites
-from fedward_cli.results import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
-from fedward_cli.runs.folder import Folder
+from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from fedward_autoconfig.channels import are_shared
-from fedward_cli.results import DataWarning
+from fedward_cli.records import DataWarning
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed, solved_by
 from fedward_protocol.datasets.statistics import Statistics

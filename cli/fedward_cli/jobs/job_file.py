@@ -21,7 +21,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.new_job import new_job, site_documents
-from fedward_cli.results import Configuration
+from fedward_cli.records import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.cautions import cautions, other_split
@@ -272,7 +272,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     """
     if loaded.weights is None or loaded.job.spec.built_in_task is None:
         return loaded
-    from fedward_cli.prediction.model import earlier_model
+    from fedward_cli.folders.trained_model import earlier_model
 
     earlier = earlier_model(loaded.weights)
     if earlier is None:

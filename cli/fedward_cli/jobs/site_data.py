@@ -11,7 +11,7 @@ from fedward_cli.errors import InputError, visible
 from fedward_cli.jobs.findings import Finding, SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import cores
-from fedward_cli.results import DataWarning
+from fedward_cli.records import DataWarning
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.comparison import compare_sites
 from fedward_protocol.datasets.name_index import Named

@@ -7,8 +7,8 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
-from fedward_cli.results import Problem
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Problem
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing

@@ -10,9 +10,10 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder, has_same_data
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import cohort_notes
-from fedward_cli.results import (
+from fedward_cli.records import (
     BASELINES,
     CONFIGURATION,
     EXAMPLES,
@@ -27,7 +28,6 @@ from fedward_cli.results import (
     scores_of,
     write_record,
 )
-from fedward_cli.runs.folder import Folder, has_same_data
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.plan import Plan

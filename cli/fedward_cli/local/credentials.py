@@ -9,9 +9,9 @@ from datetime import datetime, timedelta
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
+from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.cohorts import ensure_key
-from fedward_cli.runs.folder import Attempt, Folder
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_name, gateway_name
 from fedward_protocol.plan import Plan

@@ -7,13 +7,13 @@ import sys
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.site_copy import write_folder
 from fedward_cli.jobs.machine import cores
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
-from fedward_cli.models.folder import write_folder
 from fedward_cli.models.stores import FolderStore
-from fedward_cli.results import BASELINES, EXAMPLES, OWN_MODELS, BaselineRun, Baselines, parse, write_record
-from fedward_cli.runs.folder import Folder
+from fedward_cli.records import BASELINES, EXAMPLES, OWN_MODELS, BaselineRun, Baselines, parse, write_record
 from fedward_cli.tasks import commands_of
 from fedward_protocol.kept_models import MODEL
 from fedward_protocol.plan import Plan

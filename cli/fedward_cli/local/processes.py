@@ -19,10 +19,10 @@ from types import TracebackType
 from typing import IO, cast
 
 from fedward import forkserver, tensor_roles
+from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.installation import require
 from fedward_cli.jobs import machine
 from fedward_cli.local import reaper
-from fedward_cli.runs.folder import Attempt, Folder
 from fedward_operator.api.job import ModelSource
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.plan import Plan

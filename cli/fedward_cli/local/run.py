@@ -19,11 +19,11 @@ from typing import Any
 from fedward.initial import describe_left_out
 from fedward.preparation import PREPARED, prepared_share
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Attempt, Folder, begin, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_warning
-from fedward_cli.jobs.plan import learning_warnings
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
@@ -31,9 +31,14 @@ from fedward_cli.local import extras
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.numbering import clear_false_start
+from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
 from fedward_cli.local.tracker import check_installed, tracked
-from fedward_cli.results import (
+from fedward_cli.observation import unchanged
+from fedward_cli.observation.observe import History, observe
+from fedward_cli.observation.outcome import Ending, deliver, result_of
+from fedward_cli.observation.progress import of_status, with_preparation
+from fedward_cli.records import (
     BASELINES,
     RESULT,
     WARNINGS,
@@ -44,11 +49,6 @@ from fedward_cli.results import (
     read_result,
     write_record,
 )
-from fedward_cli.runs import unchanged
-from fedward_cli.runs.folder import Attempt, Folder, begin, locked
-from fedward_cli.runs.observe import History, observe
-from fedward_cli.runs.outcome import Ending, deliver, result_of
-from fedward_cli.runs.progress import of_status, with_preparation
 from fedward_cli.tasks import commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard

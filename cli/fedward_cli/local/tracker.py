@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from threading import Thread
 
 from fedward_cli.errors import InputError
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
 from fedward_cli.tracking.track import NOT_INSTALLED, SETTINGS, is_installed
 from fedward_operator.api.job import Tracking
 

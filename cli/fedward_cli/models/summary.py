@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedward_cli.models.folder import SITE_MODEL, read_plan
+from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan.evaluation import AUC

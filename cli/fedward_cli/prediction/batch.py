@@ -12,10 +12,10 @@ from rich.console import Console
 from rich.progress import MofNCompleteColumn, Progress
 
 from fedward_cli.errors import InputError, printable
+from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction.dicom_inputs import DicomCase, find_dicom
 from fedward_cli.prediction.dicom_results import identify, predict_series
 from fedward_cli.prediction.labels import Labels, show_values
-from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.output import Output, first_file
 from fedward_imaging.datasets.cases import Unused
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs

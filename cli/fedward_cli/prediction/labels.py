@@ -7,10 +7,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.prediction.earlier_bundles import with_label_names
-from fedward_cli.prediction.model import TrainedModel
-from fedward_cli.results import LABELS, Record, parse
-from fedward_cli.runs.label_values import read_label_values
+from fedward_cli.folders.earlier_bundles import with_label_names
+from fedward_cli.folders.label_values import read_label_values
+from fedward_cli.folders.trained_model import TrainedModel
+from fedward_cli.records import LABELS, Record, parse
 from fedward_imaging.datasets.discovery.layouts import find_cases, region_names
 from fedward_imaging.segmentation.prediction.label_values import values_in
 from fedward_protocol.datasets.label_values import outermost_first

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from fedward_cli.records import Result
+from fedward_cli.records.confusion import Confusion
+from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number, plural
-from fedward_cli.results import Result
-from fedward_cli.results.confusion import Confusion
-from fedward_cli.results.derived import WITHIN_SITES
 from fedward_protocol.plan.evaluation import AUC
 
 _NOTABLE_DIFFERENCE = 0.05

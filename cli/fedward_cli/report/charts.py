@@ -6,10 +6,10 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from fedward_cli.records import Result, RoundRecord, Score
+from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.report import data
 from fedward_cli.report.scoreboard import SplitScores
-from fedward_cli.results import Result, RoundRecord, Score
-from fedward_cli.results.rounds import pooled_aucs
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores.estimates.intervals import Estimate
 

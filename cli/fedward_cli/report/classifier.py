@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from fedward_cli.records import Result, Score
+from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, Confusion, Count
+from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
 from fedward_cli.report import wording
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.results import Result, Score
-from fedward_cli.results.confusion import POOLED, PREDICTIVE_VALUES, Confusion, Count
-from fedward_cli.results.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
 
 _CELLS = ("true positive", "false negative", "true negative", "false positive")
 

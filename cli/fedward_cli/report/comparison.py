@@ -9,14 +9,14 @@ from pathlib import Path
 from jinja2.filters import do_filesizeformat
 
 from fedward_cli.errors import InputError, printable
+from fedward_cli.records import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
+from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.report import charts, wording
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.results import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
-from fedward_cli.results.metrics import OF_SITES
 from fedward_protocol.files import write_file
 
 _LONGEST_SETTING = 48

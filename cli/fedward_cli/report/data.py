@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from fedward_cli.results import Baselines, Metrics, Result, RoundRecord
-from fedward_cli.results.metrics import overall_score
-from fedward_cli.results.rounds import pooled_aucs
+from fedward_cli.records import Baselines, Metrics, Result, RoundRecord
+from fedward_cli.records.metrics import overall_score
+from fedward_cli.records.rounds import pooled_aucs
 from fedward_protocol.reasons import Reason, describe
 
 STAGES = ("training", "evaluating", "transfer", "privacy filters", "waiting")

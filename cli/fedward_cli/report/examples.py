@@ -12,7 +12,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from fedward_cli.results import EXAMPLES
+from fedward_cli.records import EXAMPLES
 from fedward_protocol.scores import brats
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 
 from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
-from fedward_cli.results import Network, PrivacyLoss, Result, SiteResult
+from fedward_cli.records import Network, PrivacyLoss, Result, SiteResult
 from fedward_protocol.privacy.loss import Loss
 
 _NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"

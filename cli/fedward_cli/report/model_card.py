@@ -9,6 +9,8 @@ from pathlib import Path
 from pydantic.alias_generators import to_camel
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder, plan_fields
+from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits
@@ -16,8 +18,6 @@ from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.weaknesses import weaknesses
-from fedward_cli.results import MODEL_CARD, Result, RoundRecord, read_warnings
-from fedward_cli.runs.folder import Folder, plan_fields
 from fedward_cli.tasks import commands_of
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from fedward_cli.records import Score
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores, are_weighted_alike
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, number
-from fedward_cli.results import Score
 from fedward_protocol.scores.region_metrics import OWN_GAIN
 
 

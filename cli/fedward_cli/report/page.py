@@ -4,6 +4,18 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fedward_cli.records import (
+    REPORT,
+    Network,
+    Result,
+    RoundRecord,
+    read_baselines,
+    read_configuration,
+    read_result,
+    read_rounds,
+    read_warnings,
+    shown_metric,
+)
 from fedward_cli.report import charts, data, wording
 from fedward_cli.report.charts import Line as Line
 from fedward_cli.report.charts import Plot as Plot
@@ -18,18 +30,6 @@ from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.weaknesses import weaknesses
-from fedward_cli.results import (
-    REPORT,
-    Network,
-    Result,
-    RoundRecord,
-    read_baselines,
-    read_configuration,
-    read_result,
-    read_rounds,
-    read_warnings,
-    shown_metric,
-)
 from fedward_protocol.files import write_file
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
+from fedward_cli.records import SPLITS, Result, Score, Split, scores_of
+from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
+from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
 from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
-from fedward_cli.results import SPLITS, Result, Score, Split, scores_of
-from fedward_cli.results.confusion import POOLED, PREDICTIVE_VALUES, confusions
-from fedward_cli.results.metrics import OF_SITES, split_name
-from fedward_cli.results.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality

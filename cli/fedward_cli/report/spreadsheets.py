@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import zip_longest
 from pathlib import Path
 
-from fedward_cli.results import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
-from fedward_cli.results.scores import SubgroupScore
+from fedward_cli.records import TABLES, Result, RoundRecord, Score, SiteResult, scores_of
+from fedward_cli.records.scores import SubgroupScore
 from fedward_protocol.files import write_file
 from fedward_protocol.spreadsheets import csv_text
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import plural
-from fedward_cli.results import Result, SiteResult, Split
 from fedward_protocol.plan import Study
 
 _NOT_KNOWN = "unknown"

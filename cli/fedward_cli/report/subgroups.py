@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from fedward_cli.records import SPLITS, Result, Split
+from fedward_cli.records.confusion import SENSITIVITY, SPECIFICITY
+from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.results import SPLITS, Result, Split
-from fedward_cli.results.confusion import SENSITIVITY, SPECIFICITY
-from fedward_cli.results.scores import SubgroupScore
 
 _Row = dict[str, SubgroupScore]
 """The scores of one subgroup and class, by metric."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_autoconfig.draft import show_names
+from fedward_cli.records import Result
 from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number
-from fedward_cli.results import Result
 from fedward_protocol.scores.region_metrics import (
     MOST_PIECES_RATIO,
     MOST_VOLUME_RATIO,

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 from datetime import timedelta
 
+from fedward_cli.records import Result, Score, Split
+from fedward_cli.records.derived import WITHIN_SITES
+from fedward_cli.records.metrics import OF_SITES, split_name
+from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
-from fedward_cli.results import Result, Score, Split
-from fedward_cli.results.derived import WITHIN_SITES
-from fedward_cli.results.metrics import OF_SITES, split_name
-from fedward_cli.results.scores import UNBOUNDED
 from fedward_protocol.classifier import show_threshold
 from fedward_protocol.scores.known_metrics import digits_of, known_metric
 

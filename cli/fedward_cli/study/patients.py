@@ -8,8 +8,8 @@ from typing import Any
 
 from fedward_cli.cluster import gateway
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.local.cohorts import key_file
-from fedward_cli.runs.folder import Folder
 from fedward_node.gateway.records import uses_of
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
 

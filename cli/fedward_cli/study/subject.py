@@ -17,9 +17,9 @@ from fedward_cli.cluster.kubectl import ClusterError, ForbiddenError, Kubectl, O
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import JobFile, load_job
-from fedward_cli.jobs.plan import create_first_model
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import traffic
+from fedward_cli.local.plan import create_first_model
 from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions
 from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec

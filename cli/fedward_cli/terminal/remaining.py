@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.observation.progress import Progress, SiteProgress
 
 _SHORTEST_S = 10.0
 """The pace of a shorter time says little."""

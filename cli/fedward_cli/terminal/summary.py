@@ -6,14 +6,14 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import MODEL_CARD, OWN_MODELS, TABLES, Result, read_warnings
 from fedward_cli.report.classifier import confusion_table
 from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
-from fedward_cli.results import MODEL_CARD, OWN_MODELS, TABLES, Result, read_warnings
-from fedward_cli.runs.folder import Folder
 from fedward_protocol.reasons import Reason
 
 _MOST_ROWS = 16

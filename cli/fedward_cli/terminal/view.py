@@ -15,7 +15,7 @@ from rich.table import Column, Table
 from rich.text import Text
 
 from fedward_cli.errors import printable
-from fedward_cli.runs.progress import PREPARE, Progress, SiteProgress
+from fedward_cli.observation.progress import PREPARE, Progress, SiteProgress
 from fedward_cli.terminal.remaining import RemainingTime, in_words
 from fedward_protocol.scores.known_metrics import digits_of
 

@@ -11,9 +11,9 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
-from fedward_cli.results import Problem
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.outcome import Ending, write_ended_job
+from fedward_cli.folders.run import Folder
+from fedward_cli.observation.outcome import Ending, write_ended_job
+from fedward_cli.records import Problem
 from fedward_cli.tracking.metrics import Metrics
 from fedward_cli.tracking.track import SETTINGS, track
 from fedward_protocol.plan import Plan

@@ -17,8 +17,8 @@ from requests import ConnectionError as Unreachable
 from requests import RequestException, Timeout
 from requests.exceptions import SSLError
 
-from fedward_cli.results import REPORT, RESULT, Result, read_closed, read_result, read_rounds
-from fedward_cli.runs.folder import Folder, plan_fields
+from fedward_cli.folders.run import Folder, plan_fields
+from fedward_cli.records import REPORT, RESULT, Result, read_closed, read_result, read_rounds
 from fedward_cli.tracking.points import Point, delivered_points, points_of
 from fedward_protocol.plan import Plan
 

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.results import ClosedRound, Result, RoundRecord
-from fedward_cli.results.metrics import Metrics, overall_metrics, overall_score
-from fedward_cli.results.rounds import pooled_aucs
+from fedward_cli.records import ClosedRound, Result, RoundRecord
+from fedward_cli.records.metrics import Metrics, overall_metrics, overall_score
+from fedward_cli.records.rounds import pooled_aucs
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 
 

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder, is_in_use
 from fedward_cli.installation import install_command
-from fedward_cli.results import parse
-from fedward_cli.runs.folder import Folder, is_in_use
+from fedward_cli.records import parse
 from fedward_operator.api.job import MlflowTracking, Tracking
 from fedward_protocol.backoff import Backoff
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.results import (
+from fedward_cli.records import (
     METRICS,
     RESULT,
     BaselineRun,

@@ -16,10 +16,10 @@ from tests.unit.cli.test_scores import MODEL, read_csv, texts
 from tests.unit.protocol.test_job_token import job_token
 
 import fedward
+from fedward_cli.folders.run import Folder
+from fedward_cli.observation.outcome import Ending, write_ended_job
+from fedward_cli.records import read_result, scores_of
 from fedward_cli.report import write_report
-from fedward_cli.results import read_result, scores_of
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.outcome import Ending, write_ended_job
 from fedward_node.gateway import egress, evaluations
 from fedward_node.gateway.noisy_scores import noisy_summary
 from fedward_node.noise import Random

@@ -57,7 +57,7 @@ def test_bad_input_is_explained_on_stderr(arguments, code, message, tmp_path, mo
 
 
 def test_a_plan_is_printed_as_yaml(documents, monkeypatch, capsys):
-    monkeypatch.setattr("fedward_cli.jobs.plan.create_first_model", lambda plan, source: None)
+    monkeypatch.setattr("fedward_cli.local.plan.create_first_model", lambda plan, source: None)
 
     assert fedward(monkeypatch, "plan", documents.path, "--set", "suspend=true") == 0
 

@@ -6,13 +6,13 @@ import pytest
 from tests.unit.cli.scans import write_site
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder, begin
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.continuation import continue_run, longer_plan
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.request import Request
-from fedward_cli.results import ROUNDS
-from fedward_cli.runs.folder import Folder, begin
+from fedward_cli.records import ROUNDS
 from fedward_server.journal import Journal
 
 

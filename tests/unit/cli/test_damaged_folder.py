@@ -4,9 +4,9 @@ import pytest
 from tests.unit.cli import runs
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder, begin
+from fedward_cli.observation.observe import History
 from fedward_cli.report import write_report
-from fedward_cli.runs.folder import Folder, begin
-from fedward_cli.runs.observe import History
 
 
 def resume(out, documents):

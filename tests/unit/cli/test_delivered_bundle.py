@@ -11,9 +11,9 @@ from tests.unit.protocol.configuration.factories import job_spec, named, plan_fo
 from tests.unit.protocol.configuration.test_slices import PICTURES
 
 from fedward_autoconfig import configure
-from fedward_cli.runs.bundle_metadata import lowest_version
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_cli.folders.bundle_metadata import lowest_version
+from fedward_cli.folders.monai_bundle import bundle_files
+from fedward_cli.folders.run import Folder
 from fedward_protocol.plan import Bundle, Model, Network
 from fedward_protocol.plan.model import SLICE_NETWORKS
 

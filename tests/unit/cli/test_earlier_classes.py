@@ -7,9 +7,9 @@ from tests.unit.protocol.configuration.test_classification import hospital, plan
 
 from fedward.initial import load_initial
 from fedward_cli.errors import InputError
+from fedward_cli.folders.bundles import WEIGHTS, write_files
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.request import Request
-from fedward_cli.runs.bundles import WEIGHTS, write_files
 from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_protocol.plan import Target, Training

@@ -10,13 +10,13 @@ from tests.unit.cli.test_review import JOB, NOISE, subject
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
 
 from fedward_cli.cluster.gateway import Spent
+from fedward_cli.folders.run import Attempt
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.observation.observe import History
+from fedward_cli.observation.outcome import Ending, result_of
+from fedward_cli.records import RESULT, write_record
 from fedward_cli.report import write_report
-from fedward_cli.results import RESULT, write_record
-from fedward_cli.runs.folder import Attempt
-from fedward_cli.runs.observe import History
-from fedward_cli.runs.outcome import Ending, result_of
 from fedward_cli.study.pages import as_text
 from fedward_cli.study.review import review
 from fedward_node.gateway.audit import AuditLog

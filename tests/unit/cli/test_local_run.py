@@ -11,13 +11,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Attempt, Folder, begin, locked
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Ports
-from fedward_cli.results import METRICS, ROUNDS, read_closed, read_rounds
-from fedward_cli.runs.folder import Attempt, Folder, begin, locked
-from fedward_cli.runs.observe import History, observe
-from fedward_cli.runs.outcome import Ending, result_of
+from fedward_cli.observation.observe import History, observe
+from fedward_cli.observation.outcome import Ending, result_of
+from fedward_cli.records import METRICS, ROUNDS, read_closed, read_rounds
 from fedward_protocol import rpc
 from fedward_protocol.job_token import verify
 from fedward_protocol.pki import Authority, Identity, aggregator_name

@@ -8,10 +8,10 @@ import sys
 
 import pytest
 
+from fedward_cli.folders.run import Folder, begin
 from fedward_cli.jobs.machine import Gpu, cores, disk_shortage, share_gpus
 from fedward_cli.local.processes import Addresses, Commands
-from fedward_cli.runs.folder import Folder, begin
-from fedward_cli.runs.progress import Progress, SiteProgress
+from fedward_cli.observation.progress import Progress, SiteProgress
 from fedward_cli.terminal.view import Lines
 
 

@@ -12,9 +12,9 @@ from safetensors.numpy import load_file, save
 from tests.unit.cli.trained_models import VALUES, organ_plan
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import open_model
 from fedward_cli.local.extras import copy_own_models
-from fedward_cli.prediction.model import open_model
-from fedward_cli.runs.folder import Folder
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import resolve
 from fedward_protocol.kept_models import KeptFile, Receipt

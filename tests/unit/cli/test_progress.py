@@ -14,7 +14,7 @@ from tests.unit.cli.jobs import UNKNOWN, Kubectl, condition, forbidden, job, sit
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.cluster.watch import follow_job, of_job
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.runs.progress import Progress, SiteProgress, of_status, with_preparation
+from fedward_cli.observation.progress import Progress, SiteProgress, of_status, with_preparation
 from fedward_cli.terminal.view import Lines, LiveTable
 from fedward_protocol.wire import federation_pb2 as pb
 

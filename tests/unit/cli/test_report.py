@@ -9,9 +9,7 @@ import pytest
 from PIL import Image
 from tests.unit.cli import runs
 
-from fedward_cli.report import write_report
-from fedward_cli.report.data import columns, compare, curves, mean_curve
-from fedward_cli.results import (
+from fedward_cli.records import (
     BASELINES,
     BaselineRun,
     Baselines,
@@ -22,6 +20,8 @@ from fedward_cli.results import (
     SiteResult,
     write_record,
 )
+from fedward_cli.report import write_report
+from fedward_cli.report.data import columns, compare, curves, mean_curve
 from fedward_cli.terminal.summary import achievements
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"

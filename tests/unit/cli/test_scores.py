@@ -13,16 +13,16 @@ from tests.unit.cli.test_report import Page
 from typer.testing import CliRunner
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.main import app
+from fedward_cli.observation.outcome import Ending, write_ended_job
+from fedward_cli.observation.progress import of_status
+from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report.comparison import Comparison, compare_runs
 from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
-from fedward_cli.results import read_result, read_rounds, shown_metric
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.outcome import Ending, write_ended_job
-from fedward_cli.runs.progress import of_status
 from fedward_cli.terminal.summary import achievements, problems
 from fedward_cli.tracking.points import delivered_points, points_of
 from fedward_imaging.segmentation.scores import score

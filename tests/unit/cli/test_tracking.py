@@ -11,8 +11,8 @@ from requests.exceptions import SSLError
 from tests.unit.cli.tracked import closed, evaluation, part
 
 from fedward_cli.errors import InputError
-from fedward_cli.results import Mean, RoundRecord
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Mean, RoundRecord
 from fedward_cli.tracking.mlflow_run import explain, parameters
 from fedward_cli.tracking.points import points_of
 from fedward_cli.tracking.track import track

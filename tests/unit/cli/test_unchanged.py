@@ -2,8 +2,8 @@
 
 import pytest
 
-from fedward_cli.runs.progress import of_status
-from fedward_cli.runs.unchanged import of_delivery
+from fedward_cli.observation.progress import of_status
+from fedward_cli.observation.unchanged import of_delivery
 from fedward_protocol.wire import federation_pb2 as pb
 
 

@@ -4,9 +4,9 @@ import numpy as np
 import pytest
 from tests.unit.cli import runs
 
+from fedward_cli.records import MODEL_CARD, RESULT, Mean, write_record
+from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
-from fedward_cli.results import MODEL_CARD, RESULT, Mean, write_record
-from fedward_cli.results.result import Segmentation
 from fedward_cli.terminal.summary import achievements
 from fedward_imaging.segmentation.excess import Excess
 

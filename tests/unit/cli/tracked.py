@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedward_cli.results import METRICS, ROUNDS, ClosedRound, Mean, Release, RoundRecord, Seconds
+from fedward_cli.records import METRICS, ROUNDS, ClosedRound, Mean, Release, RoundRecord, Seconds
 
 SITES = ("north", "south")
 

@@ -9,8 +9,8 @@ import numpy as np
 import pytest
 from tests.unit.node.trainer.brats_folders import a_plan, save
 
+from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.main import main
-from fedward_cli.runs.monai_bundle import bundle_files
 
 ORGANS = {"spleen": 7, "Liver lobe": 300, "kidney": 2}
 """In the order of neither names nor values."""

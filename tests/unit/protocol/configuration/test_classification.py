@@ -9,7 +9,7 @@ from tests.unit.operator.site.conftest import policy
 from tests.unit.protocol.configuration.factories import channel, job_spec, named, site
 
 from fedward_cli.errors import InputError
-from fedward_cli.jobs.plan import learning_warnings
+from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local
 from fedward_cli.study.review import review

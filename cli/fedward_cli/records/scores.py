@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Literal
 
-from fedward_cli.results.records import Amount, Count, Record, Value
+from fedward_cli.records.files import Amount, Count, Record, Value
 
 Split = Literal["test", "external", "validation"]
 SPLITS: tuple[Split, ...] = ("test", "external", "validation")

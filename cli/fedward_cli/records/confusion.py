@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass
 
-from fedward_cli.results.scores import UNBOUNDED, Score, Split
+from fedward_cli.records.scores import UNBOUNDED, Score, Split
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.scores.estimates.intervals import Estimate, wilson_count, wilson_interval
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from fedward_cli.results.metrics import Metrics
-from fedward_cli.results.records import (
+from fedward_cli.records.files import (
     METRICS,
     ROUNDS,
     Amount,
@@ -19,6 +18,7 @@ from fedward_cli.results.records import (
     Value,
     read_lines,
 )
+from fedward_cli.records.metrics import Metrics
 from fedward_protocol.plan import Name
 
 

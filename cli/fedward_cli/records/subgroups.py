@@ -8,8 +8,8 @@ from functools import reduce
 from operator import add
 from typing import Any
 
-from fedward_cli.results.pooling import SiteEvaluation
-from fedward_cli.results.scores import Split, SubgroupScore
+from fedward_cli.records.pooling import SiteEvaluation
+from fedward_cli.records.scores import Split, SubgroupScore
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
-from fedward_cli.results import SPLITS, SiteResult, Split
-from fedward_cli.results.metrics import split_name
-from fedward_cli.results.pooling import SiteEvaluation
-from fedward_cli.runs.observe import History, means
+from fedward_cli.observation.observe import History, means
+from fedward_cli.records import SPLITS, SiteResult, Split
+from fedward_cli.records.metrics import split_name
+from fedward_cli.records.pooling import SiteEvaluation
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates import noisy

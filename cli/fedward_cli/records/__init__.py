@@ -1,16 +1,7 @@
 """The records of a run's output folder: `result.json`, `metrics.jsonl`, `rounds.jsonl` and others."""
 
-from fedward_cli.results.baselines import BaselineRun, Baselines, read_baselines
-from fedward_cli.results.metrics import Mean, Metrics, mean_over_sites, shown_metric
-from fedward_cli.results.preparation import (
-    Choice,
-    Configuration,
-    DataWarning,
-    Warnings,
-    read_configuration,
-    read_warnings,
-)
-from fedward_cli.results.records import (
+from fedward_cli.records.baselines import BaselineRun, Baselines, read_baselines
+from fedward_cli.records.files import (
     BASELINES,
     CONFIGURATION,
     EXAMPLES,
@@ -37,7 +28,16 @@ from fedward_cli.results.records import (
     parse,
     write_record,
 )
-from fedward_cli.results.result import (
+from fedward_cli.records.metrics import Mean, Metrics, mean_over_sites, shown_metric
+from fedward_cli.records.preparation import (
+    Choice,
+    Configuration,
+    DataWarning,
+    Warnings,
+    read_configuration,
+    read_warnings,
+)
+from fedward_cli.records.result import (
     Classification,
     ClassifiedTarget,
     ModelRecord,
@@ -50,8 +50,8 @@ from fedward_cli.results.result import (
     read_result,
     scores_of,
 )
-from fedward_cli.results.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
-from fedward_cli.results.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split
+from fedward_cli.records.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
+from fedward_cli.records.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split
 
 __all__ = [
     "Amount",

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 
-from fedward_cli.results import (
+from fedward_cli.records import (
     LARGEST,
     LONGEST_S,
     METRICS,

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from importlib import resources
 from typing import Any
 
-from fedward_cli.runs.bundle_metadata import licence, metadata, notice
+from fedward_cli.folders.bundle_metadata import licence, metadata, notice
 from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing

@@ -4,14 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from fedward_cli.results.metrics import Metrics
-from fedward_cli.results.records import (
-    BASELINES,
-    Duration,
-    Number,
-    Record,
-    parse,
-)
+from fedward_cli.records.files import BASELINES, Duration, Number, Record, parse
+from fedward_cli.records.metrics import Metrics
 
 
 class BaselineRun(Record):

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedward_cli.results import PrivacyLoss
-from fedward_cli.results.records import LARGEST
-from fedward_cli.results.rounds import Release
+from fedward_cli.records import PrivacyLoss
+from fedward_cli.records.files import LARGEST
+from fedward_cli.records.rounds import Release
 from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import Loss, held_out_loss, loss_of_updates, training_loss
 

@@ -7,13 +7,13 @@ from dataclasses import asdict
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
-from fedward_cli.results.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
-from fedward_cli.results.scores import UNBOUNDED, Score
+from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY, Confusion, Key, confusions
+from fedward_cli.records.scores import UNBOUNDED, Score
 from fedward_protocol.plan.evaluation import ACCURACY, AUC
 from fedward_protocol.scores.estimates.intervals import Estimate, weighted_share
 
 if TYPE_CHECKING:
-    from fedward_cli.results.result import Classification, Result
+    from fedward_cli.records.result import Classification, Result
 
 WITHIN_SITES = "auc_within_sites"
 

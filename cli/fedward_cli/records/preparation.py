@@ -5,12 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.results.records import (
-    CONFIGURATION,
-    WARNINGS,
-    Record,
-    parse,
-)
+from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
 
 
 class DataWarning(Record):

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from pydantic import RootModel
 
-from fedward_cli.results import LABELS, parse
+from fedward_cli.records import LABELS, parse
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Data, LabelValue

@@ -12,10 +12,10 @@ from pydantic import BaseModel
 
 from fedward_autoconfig.inheritance import EarlierModel
 from fedward_cli.errors import InputError
-from fedward_cli.models.folder import SITE_MODEL, read_folder
-from fedward_cli.prediction.earlier_bundles import read_earlier_bundle
-from fedward_cli.results import OWN_MODELS, parse
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.earlier_bundles import read_earlier_bundle
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
+from fedward_cli.records import OWN_MODELS, parse
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan, Target

@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fedward.weights import read_weights
-from fedward_cli.runs.bundle_metadata import notice
-from fedward_cli.runs.folder import Folder
-from fedward_cli.runs.label_values import read_label_values
-from fedward_cli.runs.monai_bundle import bundle_files
+from fedward_cli.folders.bundle_metadata import notice
+from fedward_cli.folders.label_values import read_label_values
+from fedward_cli.folders.monai_bundle import bundle_files
+from fedward_cli.folders.run import Folder
 from fedward_imaging.classification.head import SOLVER
 from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.training.pretrained import find_weights

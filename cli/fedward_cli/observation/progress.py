@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from fedward_cli.results.metrics import shown_overall
+from fedward_cli.records.metrics import shown_overall
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 

@@ -8,9 +8,8 @@ from typing import Annotated, Literal
 from pydantic import Field
 
 from fedward_cli.errors import InputError
-from fedward_cli.results.derived import of_earlier_release
-from fedward_cli.results.metrics import Metrics, split_name
-from fedward_cli.results.records import (
+from fedward_cli.records.derived import of_earlier_release
+from fedward_cli.records.files import (
     RESULT,
     Amount,
     AttemptNumber,
@@ -22,7 +21,8 @@ from fedward_cli.results.records import (
     Value,
     parse,
 )
-from fedward_cli.results.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
+from fedward_cli.records.metrics import Metrics, split_name
+from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
@@ -239,7 +239,7 @@ def read_result(out: Path) -> Result:
 
 def scores_of(result: Result) -> tuple[Score, ...]:
     """Return a run's scores. While it runs, and from earlier releases, they are validation means without intervals."""
-    from fedward_cli.results.pooling import Pool, SiteEvaluation  # slow: imports numpy
+    from fedward_cli.records.pooling import Pool, SiteEvaluation  # slow: imports numpy
 
     if result.scores:
         return result.scores if result.has_derived_scores else of_earlier_release(result)

@@ -12,10 +12,10 @@ import typer
 from rich.console import Console
 
 from fedward_cli.errors import InputError, printable
+from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, with_progress
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.dicom_results import as_files
-from fedward_cli.prediction.model import TrainedModel
 from fedward_cli.prediction.options import Options
 from fedward_cli.prediction.output import first_file
 from fedward_imaging.datasets.cases import Case

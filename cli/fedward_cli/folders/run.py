@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError, damaged
-from fedward_cli.results import CONFIGURATION, AttemptNumber, Record, parse, write_record
+from fedward_cli.records import CONFIGURATION, AttemptNumber, Record, parse, write_record
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan, explain_unreadable
 

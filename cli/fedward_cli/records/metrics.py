@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from fedward_cli.results.records import (
-    Count,
-    Record,
-    Value,
-)
+from fedward_cli.records.files import Count, Record, Value
 from fedward_protocol.plan.evaluation import AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from fedward_cli.results import Problem
-from fedward_cli.runs.folder import Folder
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Problem
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"

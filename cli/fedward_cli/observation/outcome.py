@@ -13,7 +13,12 @@ from pathlib import Path
 from statistics import fmean
 from typing import Literal
 
-from fedward_cli.results import (
+from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
+from fedward_cli.folders.run import Attempt, Folder
+from fedward_cli.observation import losses, unchanged
+from fedward_cli.observation.evaluations import evaluations_of, gaps
+from fedward_cli.observation.observe import History
+from fedward_cli.records import (
     METRICS,
     RESULT,
     ROUNDS,
@@ -25,15 +30,10 @@ from fedward_cli.results import (
     SiteResult,
     write_record,
 )
-from fedward_cli.results.metrics import overall_metrics, overall_score
-from fedward_cli.results.pooling import Pool
-from fedward_cli.results.rounds import pooled_aucs
-from fedward_cli.results.subgroups import missing_subgroups, subgroup_scores
-from fedward_cli.runs import losses, unchanged
-from fedward_cli.runs.bundles import WEIGHTS, write_files, write_monai_bundle
-from fedward_cli.runs.evaluations import evaluations_of, gaps
-from fedward_cli.runs.folder import Attempt, Folder
-from fedward_cli.runs.observe import History
+from fedward_cli.records.metrics import overall_metrics, overall_score
+from fedward_cli.records.pooling import Pool
+from fedward_cli.records.rounds import pooled_aucs
+from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import TaskRecords, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from fedward_cli.results.confusion import POOLED, SENSITIVITY, SPECIFICITY
-from fedward_cli.results.derived import mean_of_classes, with_derived
-from fedward_cli.results.metrics import OF_SITES, Metrics, split_name
-from fedward_cli.results.records import LARGEST
-from fedward_cli.results.result import Classification
-from fedward_cli.results.scores import (
+from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
+from fedward_cli.records.derived import mean_of_classes, with_derived
+from fedward_cli.records.files import LARGEST
+from fedward_cli.records.metrics import OF_SITES, Metrics, split_name
+from fedward_cli.records.result import Classification
+from fedward_cli.records.scores import (
     CALIBRATION_INTERCEPT,
     CALIBRATION_SLOPE,
     CalibrationCurve,

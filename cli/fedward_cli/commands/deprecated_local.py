@@ -57,7 +57,8 @@ def logs(
     output: Output = Format.TEXT,
 ) -> None:
     """Print the logs of a job. Deprecated: read OUT/logs, or use kubectl logs."""
-    from fedward_cli.deprecated import cluster, documents, run_folder
+    from fedward_cli.commands import deprecated_cluster as cluster
+    from fedward_cli.deprecated import documents, run_folder
 
     if not is_folder(job, namespace):
         cluster.logs(job, namespace, site, since, follow, output)
@@ -71,7 +72,8 @@ def logs(
 
 def describe(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
     """Show the state and the problems of a job. Deprecated: use fedward report, or kubectl describe."""
-    from fedward_cli.deprecated import cluster, documents
+    from fedward_cli.commands import deprecated_cluster as cluster
+    from fedward_cli.deprecated import documents
 
     if not is_folder(job, namespace):
         cluster.describe(job, namespace, output)

@@ -1,0 +1,1 @@
+"""The folders that hold a model: that of a run, a bundle, and the copy of a site."""

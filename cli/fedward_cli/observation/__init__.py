@@ -1,0 +1,1 @@
+"""Observe a job at its aggregator, on this machine or in a cluster, and turn what it reports into records."""
