@@ -14,14 +14,14 @@ try:
 except ImportError:
     sys.exit(f"error: this command needs typer; install it with: {install_command('cli')}")
 
-from fedward_cli.commands import deprecated_cluster
-from fedward_cli.commands import deprecated_local as deprecated
+from fedward_cli.commands import deprecated_cluster, deprecated_local
 from fedward_cli.commands.audit import audit, verify
 from fedward_cli.commands.options import Arguments, Job, Namespace, Overrides, Rounds, Sites, Source
 from fedward_cli.commands.phantom import phantom
 from fedward_cli.commands.results import report, track, watch
 from fedward_cli.commands.run import plan, run
 from fedward_cli.commands.terminal import warn
+from fedward_cli.deprecated.arguments import normalised
 from fedward_cli.errors import BAD_INPUT, FAILED, InputError
 from fedward_imaging.training.openmp import limit_spinning
 
@@ -79,7 +79,7 @@ def _root(
 
 for _group in _GROUPS:
     import_module(f"fedward_cli.commands.{_group}").register(app)
-deprecated.register(app)
+deprecated_local.register(app)
 deprecated_cluster.register(app)
 
 
@@ -91,7 +91,7 @@ def main() -> None:
     limit_spinning()
     try:
         name = "kubectl fedward" if Path(sys.argv[0]).name.startswith("kubectl-") else "fedward"
-        app(deprecated.normalised(sys.argv[1:]), prog_name=name)
+        app(normalised(sys.argv[1:]), prog_name=name)
     except InputError as error:
         for message in error.messages:
             warn(f"error: {message}")
@@ -112,7 +112,7 @@ def main() -> None:
 
 def complete_for_kubectl() -> None:
     """Run `kubectl_complete-fedward`."""
-    deprecated.complete_for_kubectl(app)
+    deprecated_local.complete_for_kubectl(app)
 
 
 if __name__ == "__main__":

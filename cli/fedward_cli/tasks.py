@@ -15,8 +15,6 @@ from fedward_protocol.tasks import TaskName
 
 if TYPE_CHECKING:
     from fedward_cli.folders.run import Folder
-    from fedward_cli.folders.trained_model import TrainedModel
-    from fedward_cli.prediction.options import Options
 
 
 Thresholds = Mapping[str, float]
@@ -45,7 +43,6 @@ class TaskCommands:
         describe: returns the task's part of the result, given the hub's thresholds.
         write_bundle: writes the delivered model in the form in which it is passed on.
         has_examples: whether the report shows example cases.
-        predict: runs `fedward predict`, and returns whether every scan has a result.
     """
 
     settings: Callable[[Plan], str]
@@ -56,7 +53,6 @@ class TaskCommands:
     describe: Callable[[Plan, Thresholds], TaskRecords]
     write_bundle: Callable[[Folder, Plan, Thresholds], None]
     has_examples: bool
-    predict: Callable[[TrainedModel, Options], bool]
 
 
 def commands_of(plan: Plan) -> TaskCommands | None:
@@ -95,22 +91,6 @@ def _write_segmentation(folder: Folder, plan: Plan, _: Thresholds) -> None:
     from fedward_cli.folders.bundles import write_monai_bundle
 
     write_monai_bundle(folder, plan)
-
-
-def _segment(model: TrainedModel, options: Options) -> bool:
-    from fedward_cli.prediction.batch import predict_all
-    from fedward_cli.prediction.labels import choose_labels
-
-    labels = choose_labels(model, options.labels, options.labels_from)
-    return predict_all(
-        model,
-        labels,
-        options.inputs,
-        options.out,
-        overwrite=options.overwrite,
-        rules=options.rules,
-        rtstruct=options.rtstruct,
-    )
 
 
 def _classification_settings(plan: Plan) -> str:
@@ -162,12 +142,6 @@ def _write_classifier(folder: Folder, plan: Plan, thresholds: Thresholds) -> Non
     write_classifier_bundle(folder, plan, thresholds)
 
 
-def _classify(model: TrainedModel, options: Options) -> bool:
-    from fedward_cli.prediction.classification import classify_all
-
-    return classify_all(model, options)
-
-
 _ROWS: Mapping[TaskName, TaskCommands] = {
     "segmentation": TaskCommands(
         settings=_segmentation_settings,
@@ -178,7 +152,6 @@ _ROWS: Mapping[TaskName, TaskCommands] = {
         describe=_describe_segmentation,
         write_bundle=_write_segmentation,
         has_examples=True,
-        predict=_segment,
     ),
     "classification": TaskCommands(
         settings=_classification_settings,
@@ -189,6 +162,5 @@ _ROWS: Mapping[TaskName, TaskCommands] = {
         describe=_describe_classification,
         write_bundle=_write_classifier,
         has_examples=False,
-        predict=_classify,
     ),
 }

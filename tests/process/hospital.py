@@ -10,7 +10,8 @@ from datetime import UTC, datetime
 
 from tests.process.toy_federation import documents
 
-from fedward_cli.folders.run import Folder, begin
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Addresses, Commands
 

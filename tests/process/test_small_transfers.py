@@ -14,7 +14,8 @@ from tests.process import fine_tuning_program
 from tests.process.fine_tuning_program import HEAD, initial_model, step
 from tests.process.toy_federation import SITES, documents, federate
 
-from fedward_cli.folders.run import Folder, begin
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.plan import plan_document
 from fedward_cli.local.processes import Addresses, Commands, Ports

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import re
 import sys
-from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
@@ -14,9 +12,6 @@ from fedward_cli.commands.options import Job, Namespace, is_folder
 from fedward_cli.deprecated.completion import SCRIPTS, Shell, candidates
 from fedward_cli.deprecated.output import Format, Output, show, show_next
 from fedward_cli.errors import printable
-
-METRICS_ADDRESS = "127.0.0.1:9464"
-ADDRESS = re.compile(r"(\[[0-9A-Fa-f:.]+\]|[^\s:/]+):([0-9]{1,5})")
 
 Metrics = Annotated[str | None, typer.Option("--metrics", metavar="[HOST:PORT]", hidden=True)]
 
@@ -28,26 +23,6 @@ def register(app: typer.Typer) -> None:
     app.command("__complete", hidden=True)(_complete)
 
 
-def normalised(words: Sequence[str]) -> list[str]:
-    """Move `--context` and `--kubeconfig` before the command, and give a lone `--metrics` its address."""
-    pending = list(words)
-    if pending[:1] == ["__complete"]:
-        return ["__complete", "--", *pending[1:]]
-    front: list[str] = []
-    rest: list[str] = []
-    while pending and pending[0] != "--":
-        word = pending.pop(0)
-        if word.startswith(("--context=", "--kubeconfig=")):
-            front.append(word)
-        elif word in ("--context", "--kubeconfig") and pending:
-            front.append(f"{word}={pending.pop(0)}")
-        elif word == "--metrics" and not (pending and ADDRESS.fullmatch(pending[0])):
-            rest.append(f"--metrics={METRICS_ADDRESS}")
-        else:
-            rest.append(word)
-    return front + rest + pending
-
-
 def logs(
     job: Job,
     site: Annotated[str | None, typer.Option(help="Only the lines of this site.")] = None,
@@ -57,11 +32,11 @@ def logs(
     output: Output = Format.TEXT,
 ) -> None:
     """Print the logs of a job. Deprecated: read OUT/logs, or use kubectl logs."""
-    from fedward_cli.commands import deprecated_cluster as cluster
+    from fedward_cli.commands import deprecated_cluster
     from fedward_cli.deprecated import documents, run_folder
 
     if not is_folder(job, namespace):
-        cluster.logs(job, namespace, site, since, follow, output)
+        deprecated_cluster.logs(job, namespace, site, since, follow, output)
         return
     for process, line in run_folder.log_lines(Path(job), site, since, follow=follow):
         if output is Format.TEXT:
@@ -72,11 +47,11 @@ def logs(
 
 def describe(job: Job, namespace: Namespace = None, output: Output = Format.TEXT) -> None:
     """Show the state and the problems of a job. Deprecated: use fedward report, or kubectl describe."""
-    from fedward_cli.commands import deprecated_cluster as cluster
+    from fedward_cli.commands import deprecated_cluster
     from fedward_cli.deprecated import documents
 
     if not is_folder(job, namespace):
-        cluster.describe(job, namespace, output)
+        deprecated_cluster.describe(job, namespace, output)
         return
     found = documents.of_run(Path(job))
     if output is not Format.TEXT:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from pathlib import Path
 from typing import Annotated
 
@@ -49,15 +50,14 @@ def predict(
     require("node", "fedward predict")
     from fedward_cli.folders.trained_model import open_model
     from fedward_cli.prediction.options import Options
-    from fedward_cli.tasks import commands_of
     from fedward_protocol.kept_models import MODEL
 
     trained = open_model(model)
     if trained.is_adapted:
         delivered = trained.weights.with_name(MODEL)
         typer.echo(f"using the model that is adapted to this site; for scans from elsewhere, name {delivered}")
-    commands = commands_of(trained.plan)
-    assert commands is not None
+    task = trained.plan.model.built_in_task
+    assert task is not None
     options = Options(inputs, out, overwrite, rules, labels=label or (), labels_from=labels_from, rtstruct=rtstruct)
-    if not commands.predict(trained, options):
+    if not import_module(f"fedward_cli.prediction.{task.name}").predict(trained, options):
         raise typer.Exit(FAILED)

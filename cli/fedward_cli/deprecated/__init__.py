@@ -1,1 +1,1 @@
-"""Commands and options of the first release that `--help` no longer lists."""
+"""What the first release's commands and options do, which `--help` no longer lists."""

@@ -11,7 +11,7 @@ from prometheus_client import CollectorRegistry, Metric, start_http_server
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
 
-from fedward_cli.commands.deprecated_local import ADDRESS, METRICS_ADDRESS
+from fedward_cli.deprecated.arguments import ADDRESS, METRICS_ADDRESS
 from fedward_cli.errors import InputError
 
 _TIMEOUT_S = 2.0

@@ -5,11 +5,11 @@ from __future__ import annotations
 import shutil
 from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import IO, Protocol
 
 from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
-from fedward_cli.models.stores import Store
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.kept_models import SITE_MODEL as SITE_MODEL
@@ -20,7 +20,14 @@ from fedward_protocol.tensors import read_tensors, write_tensors
 _AGAIN = "run `fedward models get` again"
 
 
-def write_folder(store: Store, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
+class KeptFiles(Protocol):
+    """A site's model store, wherever it is."""
+
+    def copy(self, receipt: Receipt, name: str, out: IO[bytes]) -> None:
+        """Write one file of a kept model to `out`."""
+
+
+def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | None = None) -> Receipt:
     """Copy a kept model and check each file. The receipt, which is returned, is written last.
 
     Args:

@@ -10,8 +10,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder, has_same_data
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.cohorts import cohort_notes
 from fedward_cli.records import (
     BASELINES,

@@ -9,9 +9,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder, has_same_data, is_in_use
+from fedward_cli.folders.run import Folder, is_in_use
 from fedward_cli.jobs.automatic import with_stored_choices
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.attempts import has_same_data
 from fedward_cli.local.continuation import longer_plan, remove
 from fedward_cli.records import RESULT, read_result, read_rounds
 

@@ -19,7 +19,7 @@ from typing import Any
 from fedward.initial import describe_left_out
 from fedward.preparation import PREPARED, prepared_share
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Attempt, Folder, begin, locked
+from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
@@ -28,6 +28,7 @@ from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
 from fedward_cli.local import extras
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.numbering import clear_false_start

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 TABLE = "predictions.csv"
 
 
-def classify_all(model: TrainedModel, options: Options) -> bool:
+def predict(model: TrainedModel, options: Options) -> bool:
     """Write the table, and return whether every scan has a class. A scan that fails has a row with the cause.
 
     Raises:

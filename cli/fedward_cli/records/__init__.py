@@ -37,6 +37,7 @@ from fedward_cli.records.preparation import (
     read_configuration,
     read_warnings,
 )
+from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
     Classification,
     ClassifiedTarget,
@@ -47,8 +48,6 @@ from fedward_cli.records.result import (
     Result,
     Segmentation,
     SiteResult,
-    read_result,
-    scores_of,
 )
 from fedward_cli.records.rounds import ClosedRound, Release, RoundRecord, Seconds, read_closed, read_rounds
 from fedward_cli.records.scores import SPLITS, CalibrationCurve, RocCurve, Score, Split

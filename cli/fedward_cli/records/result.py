@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-from pathlib import Path
 from typing import Annotated, Literal
 
 from pydantic import Field
 
-from fedward_cli.errors import InputError
-from fedward_cli.records.derived import of_earlier_release
 from fedward_cli.records.files import (
-    RESULT,
     Amount,
     AttemptNumber,
     Count,
@@ -19,7 +15,6 @@ from fedward_cli.records.files import (
     Number,
     Record,
     Value,
-    parse,
 )
 from fedward_cli.records.metrics import Metrics, split_name
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
@@ -227,21 +222,3 @@ class Result(Record):
     def seconds(self) -> float | None:
         """The duration of the run; None while it runs."""
         return (self.finished_at - self.started_at).total_seconds() if self.finished_at else None
-
-
-def read_result(out: Path) -> Result:
-    """Read `result.json`; raises FileNotFoundError, or InputError if it is damaged."""
-    result = parse(Result, (out / RESULT).read_bytes(), str(out / RESULT))
-    if result.schema_version > 1:
-        raise InputError(f"{out / RESULT}: a newer release wrote it (version {result.schema_version}); upgrade Fedward")
-    return result
-
-
-def scores_of(result: Result) -> tuple[Score, ...]:
-    """Return a run's scores. While it runs, and from earlier releases, they are validation means without intervals."""
-    from fedward_cli.records.pooling import Pool, SiteEvaluation  # slow: imports numpy
-
-    if result.scores:
-        return result.scores if result.has_derived_scores else of_earlier_release(result)
-    sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
-    return tuple(Pool("validation", sites, result.regions, result.classification).scores())

@@ -9,10 +9,11 @@ from tests.unit.imaging.survey import sites
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder, begin
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.site_data import survey_sites
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.plan import notes
 from fedward_protocol.plan import Training
 from fedward_protocol.pretrained import RESNET_18

@@ -4,7 +4,8 @@ import pytest
 from tests.unit.cli import runs
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder, begin
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.attempts import begin
 from fedward_cli.observation.observe import History
 from fedward_cli.report import write_report
 

@@ -9,7 +9,7 @@ from prometheus_client import CollectorRegistry, Gauge
 from tests import releases
 from tests.unit.cli import runs
 
-from fedward_cli.commands.deprecated_local import normalised
+from fedward_cli.deprecated.arguments import normalised
 from fedward_cli.deprecated.metrics_page import MetricsPage
 from fedward_node.gateway.audit import AuditLog
 from fedward_protocol import probes

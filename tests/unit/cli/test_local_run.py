@@ -11,8 +11,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Attempt, Folder, begin, locked
+from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.processes import Ports
 from fedward_cli.observation.observe import History, observe

@@ -13,9 +13,10 @@ from tests.unit.cli.trained_models import predict, voxels
 from tests.unit.imaging.classification.factories import write_pictures
 from tests.unit.protocol.test_job_token import KEY, NOW, job_token
 
-from fedward_cli.folders.run import Folder, begin
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import longer_plan
 from fedward_cli.local.numbering import is_run_of
 from fedward_imaging.datasets.dataset import load

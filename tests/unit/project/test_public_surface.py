@@ -209,6 +209,21 @@ def test_a_moved_module_is_the_same_object_and_warns_where_it_is_imported(statem
     assert f"<string>:1: DeprecationWarning: {released} has moved; import {current}\n" in ran.stderr
 
 
+@pytest.mark.parametrize(
+    ("package", "module", "name"),
+    [
+        ("fedward_cli.runs", "folder", "begin"),
+        ("fedward_cli.runs", "outcome", "deliver"),
+        ("fedward_cli.results", "records", "parse"),
+        ("fedward_cli.results", "result", "read_result"),
+    ],
+)
+def test_a_module_can_be_imported_from_a_package_whose_modules_went_to_different_places(package, module, name):
+    code = f"from {package} import {module}\n{module}.{name}"
+    ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stderr
+
+
 def test_a_module_that_a_moved_package_never_had_is_not_found():
     code = "import fedward_protocol.estimates.absent"
     ran = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)

@@ -1,0 +1,29 @@
+"""Read `result.json` of any release, and complete its scores."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.records.derived import of_earlier_release
+from fedward_cli.records.files import RESULT, parse
+from fedward_cli.records.result import Result
+from fedward_cli.records.scores import Score
+
+
+def read_result(out: Path) -> Result:
+    """Read `result.json`; raises FileNotFoundError, or InputError if it is damaged."""
+    result = parse(Result, (out / RESULT).read_bytes(), str(out / RESULT))
+    if result.schema_version > 1:
+        raise InputError(f"{out / RESULT}: a newer release wrote it (version {result.schema_version}); upgrade Fedward")
+    return result
+
+
+def scores_of(result: Result) -> tuple[Score, ...]:
+    """Return a run's scores. While it runs, and from earlier releases, they are validation means without intervals."""
+    from fedward_cli.records.pooling import Pool, SiteEvaluation  # slow: imports numpy
+
+    if result.scores:
+        return result.scores if result.has_derived_scores else of_earlier_release(result)
+    sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
+    return tuple(Pool("validation", sites, result.regions, result.classification).scores())
