@@ -12,6 +12,7 @@ from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _COPY = "from the job that trained it, copy"
@@ -32,7 +33,8 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     found = read_weights(path)
     found_votes = found.pop(LARGEST_COMPONENT_VOTES, None)
     found = without_wrapper(found, own)
-    if plan["model"].get("task") == "classification":
+    task = built_in_task(plan["model"].get("task"), has_own_code=not plan["model"].get("network"))
+    if task and task.needs_bundle:
         found = _without_bundling(found, own)
     left_out = _other_channels(own, found)
     if left_out:
@@ -49,13 +51,10 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     try:
         load_into(model, weights if votes is None else weights | {LARGEST_COMPONENT_VOTES: votes})
     except RefusedError as refused:
-        if plan["model"].get("task") == "classification":
-            detail = f"model.initial is another classifier ({refused.detail}); {_COPY} model.network and training"
-            raise RefusedError(refused.reason, detail) from refused
-        if plan["model"].get("network"):
-            detail = f"model.initial is another network ({refused.detail}); {_COPY} model.network"
-            raise RefusedError(refused.reason, detail) from refused
-        raise
+        if task is None:
+            raise
+        detail = f"model.initial is another {task.noun} ({refused.detail}); {_COPY} {task.defining_fields}"
+        raise RefusedError(refused.reason, detail) from refused
     return left_out
 
 

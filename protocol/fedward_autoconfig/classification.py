@@ -61,7 +61,7 @@ def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> Non
     channels = _choose_channels(draft, pool)
     architecture = _choose_network(draft, pool)
     pictures = _choose_size(draft, pool, architecture) * math.ceil(channels / COLOURS)
-    samples = _training_samples(draft, pool)
+    samples = draft.training_samples(pool.sites.values())
     if draft.is_private:
         _choose_private_head(draft, samples)
     elif architecture.is_frozen:
@@ -136,14 +136,6 @@ def _choose_size(draft: Draft, pool: Pool, architecture: Architecture) -> float:
         raise ConfigurationError(f"the sites have {kind} numbers in training.patch; change it")
     slices = min(patch[2], pool.shape(pool.spacing)[architecture.slice_axis]) if pool.dimensions == 3 else 1
     return slices * patch[0] * patch[1] / _SIDE**2
-
-
-def _training_samples(draft: Draft, pool: Pool) -> list[int]:
-    """Estimate each site's training cases, or with differential privacy its training patients."""
-    held_out = draft.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
-    held_out += draft.get("data.testFraction") or 0
-    sizes = [site.patients if draft.is_private else site.cases for site in pool.sites.values()]
-    return [max(1, round(size * (1 - held_out))) for size in sizes]
 
 
 def _choose_exact_head(draft: Draft, samples: list[int]) -> None:

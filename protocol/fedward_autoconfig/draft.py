@@ -7,6 +7,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
+from fedward_protocol.datasets.patient_split import estimate_training
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Data
 from fedward_protocol.plan.model import SLICE_NETWORKS
 
 Effort = Literal["quick", "full"]
@@ -76,6 +79,20 @@ class Draft:
     @property
     def has_slice_network(self) -> bool:
         return self.get("model.network.name") in SLICE_NETWORKS
+
+    @property
+    def only_evaluates(self) -> bool:
+        return bool(self.get("rounds.count") == 0)
+
+    @property
+    def held_out(self) -> float:
+        """The share of a site's patients that validate or test."""
+        validation: float = self.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
+        return validation + (self.get("data.testFraction") or 0)
+
+    def training_samples(self, sites: Iterable[Statistics]) -> list[int]:
+        """Estimate each site's training cases, or with differential privacy its training patients."""
+        return [estimate_training(site.patients if self.is_private else site.cases, self.held_out) for site in sites]
 
     def get(self, field: str) -> Any:
         """Return the value of a field, or None if it has none yet."""

@@ -6,48 +6,27 @@ The command line and the hub both apply `inherit`, before any automatic rule. Wh
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from fedward_autoconfig.channels import are_shared
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
-from fedward_autoconfig.regions import declares_labels
-from fedward_protocol.classifier import THRESHOLD, show_target, thresholds_by_target
+from fedward_autoconfig.earlier import REASON, as_json, inherit_field, names_brats, outputs
+from fedward_autoconfig.earlier import EarlierModel as EarlierModel
+from fedward_autoconfig.tasks import rules_of
+from fedward_protocol.classifier import show_target
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
-from fedward_protocol.plan import Frozen, Network, Normalization, Plan, Target
+from fedward_protocol.plan import Network, Normalization, Plan, Target
 from fedward_protocol.plan.scaling import normalization_of
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
-from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
+from fedward_protocol.tasks import BuiltInTask, task_of_job
 
-_REASON = "as in model.initial"
 _ARGUMENTS_OF_AXES = ("spatial_dims", "slice_axis", "mirror_axis")
 _ARGUMENTS_OF_TRAINING = ("trained_blocks",)
 """These change no prediction."""
-
-
-@dataclass(frozen=True, slots=True)
-class EarlierModel:
-    """What is known about the weights of `model.initial`.
-
-    Attributes:
-        plan: of the job that delivered them.
-        thresholds: of a classifier, by the key of a class; None if they were not recorded.
-        has_local_layers: whether the weights include a site's values of `model.local`.
-    """
-
-    plan: Plan
-    thresholds: Mapping[str, float] | None = None
-    has_local_layers: bool = False
-
-    def threshold_of(self, position: int) -> float | None:
-        """Return the probability from which a target's second class is predicted; None if unknown, or it has more."""
-        target = (self.plan.data.targets or ())[position]
-        if self.thresholds is None or len(target.classes or ()) != 2:
-            return target.threshold
-        return thresholds_by_target(self.plan.data, self.thresholds).get(position, THRESHOLD)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,38 +62,36 @@ def inherit(
     Raises:
         ConfigurationError: the job would misread the outputs of a classifier.
     """
-    draft = Draft(given, "quick")
-    if earlier is None or not _has_task_of(draft, earlier.plan):
+    draft = Draft(given, "quick", has_sites_of_0_3=has_sites_of_0_3)
+    task = earlier.plan.model.built_in_task if earlier else None
+    if earlier is None or task is None or not _may_have(draft, task):
         return Inheritance(draft.spec)
     plan = earlier.plan
     known = list(sites)
     has_same_axes = _has_axes_of(draft, plan, known)
     _inherit_channels(draft, plan, known)
-    has_same_regions = False
-    if plan.data.targets:
-        inherit_targets(draft, plan.data.targets)
-        _inherit_head(draft, plan)
-        if _only_evaluates(draft) and not has_sites_of_0_3:
-            _inherit_thresholds(draft, earlier)
-    else:
-        has_same_regions = _inherit_regions(draft, plan, known)
+    inherit_targets(draft, plan)
+    has_same_regions = rules_of(task).inherit(draft, earlier, known)
+    _inherit_task(draft, task)
     _inherit_network(draft, plan, has_same_axes=has_same_axes, has_same_regions=has_same_regions)
     if has_same_axes:
         _inherit_geometry(draft, plan)
-    if _only_evaluates(draft):
-        _inherit_field(draft, "training.amp", None if plan.training.amp else False)
+    if draft.only_evaluates:
+        inherit_field(draft, "training.amp", None if plan.training.amp else False)
     return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))
 
 
-def inherit_targets(draft: Draft, earlier: Sequence[Target]) -> None:
-    """Give a job without targets those of a classifier, and give its classes to the targets that list none.
+def inherit_targets(draft: Draft, plan: Plan) -> None:
+    """Give a job without targets those of an earlier plan, and give its classes to the targets that list none.
 
     Outputs have only positions. A job that trains may still have other targets or classes.
 
     Raises:
         ConfigurationError: classes are in another order, or a job that only evaluates has other targets or classes.
     """
-    if not earlier or not _may_classify(draft):
+    earlier = plan.data.targets
+    task = task_of_job(plan.model.task, has_targets=True)
+    if not earlier or not _may_have(draft, task):
         return
     named = draft.get("data.targets") or [{"name": target.name} for target in earlier]
     known = {class_name(target.name): target.classes for target in earlier}
@@ -126,20 +103,21 @@ def inherit_targets(draft: Draft, earlier: Sequence[Target]) -> None:
             own, theirs = _spelt(target["classes"]), _spelt(classes)
             is_reordered = is_reordered or (own != theirs and sorted(own) == sorted(theirs))
         targets.append(target | {"classes": list(classes)} if classes and not target.get("classes") else target)
-    has_other_outputs = _outputs(map(Target.model_validate, targets)) != _outputs(earlier)
-    if is_reordered or (_only_evaluates(draft) and has_other_outputs):
+    has_other_outputs = outputs(map(Target.model_validate, targets)) != outputs(earlier)
+    if is_reordered or (draft.only_evaluates and has_other_outputs):
         raise ConfigurationError(
             f"model.initial predicts {'; '.join(map(show_target, earlier))}, so this job would misread its outputs; "
             "name its targets in this order, and leave out their classes"
         )
     if targets != draft.get("data.targets"):
         draft.spec["data"]["targets"] = targets
-        draft.choices.append(Choice("data.targets", [dict(target) for target in targets], _REASON))
+        draft.choices.append(Choice("data.targets", [dict(target) for target in targets], REASON))
+    _inherit_task(draft, task)
 
 
 def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
     """Return the fields of those choices that `inherit` made."""
-    return tuple(choice.field for choice in choices if choice.reason == _REASON)
+    return tuple(choice.field for choice in choices if choice.reason == REASON)
 
 
 def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
@@ -162,31 +140,29 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
         for field, value in own.items()
         if field in theirs and value != theirs[field]
     ]
-    if only_evaluates:
-        warnings += _other_thresholds(plan, earlier)
+    warnings += rules_of(task).contradictions(plan, earlier)
     if earlier.plan.model.local and not earlier.has_local_layers:
         local = ", ".join(earlier.plan.model.local)
         warnings.append(f"model.initial lacks the trained values of {local}, which stayed at its sites, so {effect}")
     return warnings
 
 
-def _only_evaluates(draft: Draft) -> bool:
-    return bool(draft.get("rounds.count") == 0)
-
-
-def _may_classify(draft: Draft) -> bool:
-    """Return whether a job has targets, or could be given some."""
-    of_other_jobs = ("model.script", "model.bundle", "data.regions")
-    is_open = all(draft.get(field) is None for field in of_other_jobs) and draft.get("model.task") != SEGMENTATION.name
-    return bool(draft.get("data.targets")) or is_open
-
-
-def _has_task_of(draft: Draft, earlier: Plan) -> bool:
-    if draft.get("model.script") or draft.get("model.bundle") or not earlier.model.is_built_in:
+def _may_have(draft: Draft, task: BuiltInTask) -> bool:
+    """Return whether a job has a task, or leaves its task open."""
+    if draft.get("model.script") is not None or draft.get("model.bundle") is not None:
         return False
-    if earlier.data.targets:
-        return _may_classify(draft)
-    return not draft.get("data.targets") and draft.get("model.task") != CLASSIFICATION.name
+    is_open = not any(draft.get(field) for field in ("model.task", "data.targets", "data.regions"))
+    return is_open or _task_of(draft) is task
+
+
+def _task_of(draft: Draft) -> BuiltInTask:
+    return task_of_job(draft.get("model.task"), has_targets=bool(draft.get("data.targets")))
+
+
+def _inherit_task(draft: Draft, task: BuiltInTask) -> None:
+    """Name the task if the job's data do not imply it."""
+    if _task_of(draft) is not task:
+        inherit_field(draft, "model.task", task.name)
 
 
 def _has_axes_of(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bool:
@@ -195,52 +171,15 @@ def _has_axes_of(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bo
     return all(len(size) == len(earlier.training.patch) for size in sizes if size)
 
 
-def _names_brats(draft: Draft) -> bool:
-    """Return whether a job trains on BraTS, whose channels and regions are the defaults."""
-    return str(draft.get("data.format")).startswith("brats") and not _only_evaluates(draft)
-
-
-def _inherit_field(draft: Draft, field: str, value: Any) -> None:
-    if value is not None:
-        draft.choose(field, _as_json(value), _REASON)
-
-
 def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
     modalities = earlier.data.modalities
-    fits = are_shared(modalities, sites) if sites else not _names_brats(draft)
-    if fits or _only_evaluates(draft):
-        _inherit_field(draft, "data.modalities", modalities)
+    fits = are_shared(modalities, sites) if sites else not names_brats(draft)
+    if fits or draft.only_evaluates:
+        inherit_field(draft, "data.modalities", modalities)
     scaling = _scaling_by_channel(earlier)
     channels = [channel_name(name) for name in draft.get("data.modalities") or ()]
     if channels and set(channels) <= scaling.keys():
-        _inherit_field(draft, "training.normalization", [scaling[name] for name in channels])
-
-
-def _inherit_regions(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bool:
-    """Return whether the job has the regions of the earlier one."""
-    regions = earlier.data.regions
-    are_brats = [site.format.startswith("brats") for site in sites]
-    if regions is None:
-        fits = all(are_brats)
-    else:
-        fits = all(declares_labels(site, regions) for site in sites) if sites else not _names_brats(draft)
-    if draft.get("data.regions") is None:
-        if not (fits or _only_evaluates(draft)):
-            return False
-        _inherit_field(draft, "data.regions", regions)
-        if regions is None and not all(are_brats):
-            draft.kept |= {"data.regions", "data.labelValues"}
-        else:
-            _inherit_field(draft, "data.labelValues", earlier.data.label_values)
-    names = draft.get("data.regions") or BRATS_REGIONS
-    has_same_outputs = set(names) == set(regions or BRATS_REGIONS)
-    if has_same_outputs or _only_evaluates(draft):
-        _inherit_field(draft, "training.activation", earlier.training.activation or "sigmoid")
-    # As in `choose_postprocessing`: with noise or frozen tensors, a job that trains cannot vote.
-    can_vote = not draft.has_noise and draft.get("model.trainable") is None
-    if has_same_outputs and (can_vote or _only_evaluates(draft)):
-        _inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
-    return has_same_outputs
+        inherit_field(draft, "training.normalization", [scaling[name] for name in channels])
 
 
 def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_same_regions: bool) -> None:
@@ -249,74 +188,38 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_sa
         return
     left_out = set() if has_same_axes else set(_ARGUMENTS_OF_AXES)
     # Left out, these follow from the job's own channels and regions.
-    left_out |= set() if _only_evaluates(draft) else {"in_channels", "out_channels"}
+    left_out |= set() if draft.only_evaluates else {"in_channels", "out_channels"}
     args = {name: value for name, value in network.args.items() if name not in left_out}
     if not _may_mirror(draft, args.get("mirror_axis"), has_same_regions=has_same_regions):
         args.pop("mirror_axis", None)
     given = draft.get("model.network") or {}
-    whole = _as_json(network) | given | {"args": args | given.get("args", {})}
+    whole = as_json(network) | given | {"args": args | given.get("args", {})}
     if whole != given:
         draft.spec["model"]["network"] = whole
-        draft.choices.append(Choice("model.network", json.loads(json.dumps(whole)), _REASON))
+        draft.choices.append(Choice("model.network", json.loads(json.dumps(whole)), REASON))
     if has_same_axes:
         draft.kept.add("model.network")
     if whole["args"].get("mirror_axis") is not None:  # prediction may mirror only what training does
-        _inherit_field(draft, "training.mirror", earlier.training.mirror)
+        inherit_field(draft, "training.mirror", earlier.training.mirror)
     if whole["args"].get("linear"):  # the encoder of such a network is frozen
-        _inherit_field(draft, "model.trainable", earlier.model.trainable)
+        inherit_field(draft, "model.trainable", earlier.model.trainable)
 
 
 def _may_mirror(draft: Draft, axis: object, *, has_same_regions: bool) -> bool:
     """Return whether a job keeps predicting mirror images. Other regions may belong to one side of the body."""
-    if _only_evaluates(draft):
+    if draft.only_evaluates:
         return True
     mirror = draft.get("training.mirror")
     return has_same_regions if mirror is None else axis in mirror
 
 
 def _inherit_geometry(draft: Draft, earlier: Plan) -> None:
-    _inherit_field(draft, "training.patch", earlier.training.patch)
+    inherit_field(draft, "training.patch", earlier.training.patch)
     # Each of the two replaces the other, and a model without either takes scans as they are.
     if draft.get("training.spacing") is None and not draft.get("training.resize"):
-        _inherit_field(draft, "training.spacing", earlier.training.spacing)
-        _inherit_field(draft, "training.resize", earlier.training.resize)
+        inherit_field(draft, "training.spacing", earlier.training.spacing)
+        inherit_field(draft, "training.resize", earlier.training.resize)
         draft.kept |= {"training.spacing", "training.resize"}
-
-
-def _inherit_head(draft: Draft, earlier: Plan) -> None:
-    """Let a job that only evaluates build the same linear head: a private one scales its features differently."""
-    if not _only_evaluates(draft) or draft.is_private or draft.get("training.penalties"):
-        return
-    _inherit_field(draft, "training.penalties", earlier.training.penalties)
-    if private := earlier.training.differential_privacy:
-        # Shared noise needs several sites, and nothing is trained.
-        _inherit_field(draft, "training.differentialPrivacy", private.model_copy(update={"shared_noise": None}))
-
-
-def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
-    """Keep a classifier's decision rule. A job that trains changes the probabilities, so it needs a new one."""
-    for position, target in enumerate(draft.get("data.targets")):
-        threshold = earlier.threshold_of(position)
-        if target.get("threshold") is None and threshold is not None:
-            target["threshold"] = threshold
-            draft.choices.append(Choice(f"data.targets[{position}].threshold", threshold, _REASON))
-
-
-def _other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
-    if _outputs(plan.data.targets or ()) != _outputs(earlier.plan.data.targets or ()):
-        return
-    for position, target in enumerate(plan.data.targets or ()):
-        theirs = earlier.threshold_of(position)
-        subject = f"the threshold of {target.name}"
-        if target.threshold is not None and theirs not in (None, target.threshold):
-            yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
-        elif target.threshold is None and theirs is not None:
-            yield (
-                f"{subject} is chosen again, although model.initial has {theirs:.3g}; "
-                "keeping it needs version 0.4 at every site, and no image of the job's own"
-            )
-        elif target.threshold is None and len(target.classes or ()) == 2:
-            yield f"{subject} is chosen again, because none is recorded for model.initial; give it in data.targets"
 
 
 def _preparation(plan: Plan) -> dict[str, Any]:
@@ -331,10 +234,10 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,
     }
-    if not plan.data.targets:
+    if (task := plan.model.built_in_task) and task.has_regions:
         settings["data.regions"] = sorted(plan.data.regions or BRATS_REGIONS)
     for name, scaling in _scaling_by_channel(plan).items():
-        described = _as_json(scaling) if scaling.method == "window" else scaling.method
+        described = as_json(scaling) if scaling.method == "window" else scaling.method
         settings[f"training.normalization of {name}"] = described
     return settings
 
@@ -350,20 +253,9 @@ def _scaling_by_channel(plan: Plan) -> dict[str, Normalization]:
     return dict(zip(map(channel_name, plan.data.modalities), normalization_of(plan), strict=False))
 
 
-def _outputs(targets: Iterable[Target]) -> list[list[str]]:
-    return [_spelt((target.name, *(target.classes or ()))) for target in targets]
-
-
 def _spelt(names: Iterable[str]) -> list[str]:
     return [class_name(name) for name in names]
 
 
 def _shown(value: Any) -> str:
     return "none" if value is None else value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-
-
-def _as_json(value: Any) -> Any:
-    def fields(section: Frozen) -> dict[str, Any]:
-        return section.model_dump(mode="json", by_alias=True, exclude_none=True)
-
-    return json.loads(json.dumps(value, default=fields))

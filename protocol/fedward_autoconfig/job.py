@@ -1,29 +1,20 @@
-"""Apply the rules of automatic configuration, each after those that it depends on."""
+"""Complete a job by the rules of its task."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_autoconfig.adaptation import choose_adaptation
-from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
-from fedward_autoconfig.channels import choose_channels
-from fedward_autoconfig.classification import configure_classification
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
-from fedward_autoconfig.geometry import choose_geometry
-from fedward_autoconfig.pool import Pool, pool_sites
-from fedward_autoconfig.postprocessing import choose_postprocessing
-from fedward_autoconfig.regions import choose_regions
-from fedward_autoconfig.resolution import state_ceilings
-from fedward_autoconfig.schedule import choose_schedule
-from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
+from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data, Evaluation, Frozen, Network, Training
-from fedward_protocol.tasks import TaskName
+from fedward_protocol.tasks import TaskName, task_of_job
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +30,7 @@ def configure(
     given: Mapping[str, Any],
     *,
     effort: Effort,
-    task: TaskName = "segmentation",
+    task: TaskName | None = None,
     memory_gib: float = 8,
     has_sites_of_0_2: bool = False,
     has_sites_of_0_3: bool = False,
@@ -53,7 +44,7 @@ def configure(
         statistics: by site; their order does not matter.
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
         effort: "quick" for minutes on a CPU, "full" for the best model on GPUs.
-        task: the job's.
+        task: the job's, as a plan names it.
         memory_gib: memory for a training step at each site.
         has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
         has_sites_of_0_3: the same for version 0.3; `has_sites_of_0_2` implies it.
@@ -80,30 +71,8 @@ def configure(
     _check(draft)
     (draft.get("model") or {}).pop("auto", None)
 
-    _RULES[task](draft, pool_sites(statistics), memory_gib)
+    rules_of(task_of_job(task, has_targets=False)).configure(draft, pool_sites(statistics), memory_gib)
     return Configuration(draft.spec, tuple(draft.choices))
-
-
-def _configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
-    channels = choose_channels(draft, pool)
-    outputs = choose_regions(draft, pool)
-    if uses_slices(draft, pool):
-        geometry = choose_slices(draft, pool, outputs, memory_gib)
-    else:
-        geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
-    state_ceilings(draft, pool)
-    choose_mirror(draft, pool, geometry)
-    choose_mirrored_prediction(draft)
-    choose_augmentation(draft, geometry)
-    choose_schedule(draft, pool, geometry)
-    choose_postprocessing(draft, pool)
-    choose_adaptation(draft, pool)
-
-
-_RULES: Mapping[TaskName, Callable[[Draft, Pool, float], None]] = {
-    "segmentation": _configure_segmentation,
-    "classification": configure_classification,
-}
 
 
 def _check(draft: Draft) -> None:

@@ -12,7 +12,6 @@ from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
 from fedward_protocol.plan import Network, Plan
-from fedward_protocol.tasks import SEGMENTATION
 
 _LEAST_CEILING = 0.9
 """A plan warns about labels whose masks keep less."""
@@ -82,8 +81,6 @@ def state_ceilings(draft: Draft, pool: Pool) -> None:
 def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     """Return a warning if the plan's grid is too coarse for a label."""
     training = plan.training
-    if plan.model.built_in_task is not SEGMENTATION:
-        return None
     across = (plan.model.network or Network()).slice_axis(len(training.patch))
     grid = Grid(size=training.patch) if training.resize else Grid(training.spacing, slice_axis=across)
     found = ceilings(plan.data.regions or {}, sites, grid)

@@ -9,7 +9,6 @@ from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
-from fedward_protocol.plan import Data
 from fedward_protocol.plan.model import MOBILENET_UNET
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
@@ -72,10 +71,7 @@ _RECIPES = {
 def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
     recipe = _RECIPES[draft.effort]
-    held_out = draft.get("data.validationFraction") or Data.model_fields["validation_fraction"].default
-    held_out += draft.get("data.testFraction") or 0
-    sizes = [site.patients if draft.is_private else site.cases for site in pool.sites.values()]
-    samples = [max(1, round(size * (1 - held_out))) for size in sizes]
+    samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
 
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
@@ -91,7 +87,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
 
     training_work = sum(steps) * geometry.batch_size * geometry.crop_work
-    evaluation_work = max(len(steps), held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
+    evaluation_work = max(len(steps), draft.held_out * pool.cases) * _evaluation_work(draft, pool, geometry)
     every = min(math.ceil(evaluation_work / (_EVALUATION_SHARE * training_work)), max(1, rounds // _FEWEST_EVALUATIONS))
     reason = f"as often as evaluation stays a small part of the work, and at least {_FEWEST_EVALUATIONS} times"
     choose_score_noise(draft, SEGMENTATION, max(samples))

@@ -146,7 +146,9 @@ def show_threshold(threshold: float) -> str:
 
 def show_target(target: Target) -> str:
     """Return a target for people: "diagnosis: benign or malignant (positive)"."""
-    *others, last = target.classes or ("",)
+    if not target.classes:
+        return target.name
+    *others, last = target.classes
     return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if len(others) == 1 else ''}"
 
 
@@ -184,19 +186,6 @@ def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[st
         yield "training.patch", f"{size}, such as [224, 224] for 2D images, or [224, 224, 32] for up to 32 slices"
     if training.normalization and len(training.normalization) != len(data.modalities):
         yield "training.normalization", f"needs one entry for each of the {len(data.modalities)} data.modalities"
-    of_segmentation = {
-        "data.regions": data.regions,
-        "data.labelValues": data.label_values,
-        "training.spacing": training.spacing,
-        "training.resize": training.resize,
-        "training.activation": training.activation,
-        "training.largestComponent": training.largest_component,
-        "training.adaptationRounds": training.adaptation_rounds,
-        "training.foregroundFraction": training.foreground_fraction,
-    }
-    for field, value in of_segmentation.items():
-        if value is not None:
-            yield field, "applies to segmentation only; remove it, or remove data.targets"
     yield from _head_conflicts(model, training) if architecture.is_frozen else _fine_tuning_conflicts(training)
 
 

@@ -18,6 +18,13 @@ class BuiltInTask:
         default_metric: selects the delivered model unless the job names another metric.
         shares_noise: a private update is linear in one noisy sum over all patients, so sites can share the noise.
         noisy_metrics: those that can leave with `evaluation.noise`, because one patient's part in them is bounded.
+        has_targets: it predicts the columns that `data.targets` names.
+        has_regions: it scores each of `data.regions` apart.
+        noun: what messages call its model.
+        defining_fields: those that decide which tensors its model has.
+        selected_by: how a job that names no task gets this one; empty if it takes `model.task`.
+        needs_bundle: the delivered weights may be only a head, so that prediction takes the model from the bundle.
+        counts_private_patients: with differential privacy, sites report their training patients and not their cases.
     """
 
     name: TaskName
@@ -25,6 +32,18 @@ class BuiltInTask:
     default_metric: str
     shares_noise: bool = False
     noisy_metrics: tuple[str, ...] = ()
+    has_targets: bool = False
+    has_regions: bool = False
+    noun: str = "network"
+    defining_fields: str = "model.network"
+    selected_by: str = ""
+    needs_bundle: bool = False
+    counts_private_patients: bool = False
+
+    @property
+    def name_in_plans(self) -> TaskName | None:
+        """The value of a plan's `model.task`. Version 0.2 had one task, and its sites refuse a plan with that field."""
+        return None if self is SEGMENTATION else self.name
 
 
 SEGMENTATION = BuiltInTask(
@@ -32,6 +51,8 @@ SEGMENTATION = BuiltInTask(
     "fedward_node.trainer.programs.segmentation",
     default_metric="dice",
     noisy_metrics=("dice", "surface_dice"),
+    has_regions=True,
+    selected_by="remove data.targets",
 )
 CLASSIFICATION = BuiltInTask(
     "classification",
@@ -39,8 +60,15 @@ CLASSIFICATION = BuiltInTask(
     default_metric="auc",
     shares_noise=True,
     noisy_metrics=("auc",),
+    has_targets=True,
+    noun="classifier",
+    defining_fields="model.network and training",
+    selected_by="name data.targets",
+    needs_bundle=True,
+    counts_private_patients=True,
 )
 TASKS = {task.name: task for task in (SEGMENTATION, CLASSIFICATION)}
+TASKS_WITH_TARGETS = tuple(task for task in TASKS.values() if task.has_targets)
 
 BUNDLE_PROGRAM = "fedward_node.trainer.programs.bundle"
 """The module that runs a MONAI bundle, which brings its own task."""
@@ -49,3 +77,10 @@ BUNDLE_PROGRAM = "fedward_node.trainer.programs.bundle"
 def built_in_task(name: TaskName | None = None, *, has_own_code: bool) -> BuiltInTask | None:
     """Return the task that trains a model, or None if the job brings a bundle or a script."""
     return None if has_own_code else TASKS[name or SEGMENTATION.name]
+
+
+def task_of_job(name: TaskName | None, *, has_targets: bool) -> BuiltInTask:
+    """Return the task of a job without code of its own: the one that it names, or else the one that its data imply."""
+    if name is not None:
+        return TASKS[name]
+    return CLASSIFICATION if has_targets else SEGMENTATION

@@ -392,5 +392,5 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
     if not is_kept(found, state.best_score, direction):
         return state
     parts = {name: site.part.update.round for name, site in state.sites.items() if site.part}
-    chosen = thresholds(list(reports.values())) if state.plan.data.targets else {}
+    chosen = thresholds(list(reports.values())) if state.plan.data.has_classes else {}
     return replace(state, best=model, best_parts=parts, best_score=found, best_thresholds=chosen)

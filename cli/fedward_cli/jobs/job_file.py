@@ -278,7 +278,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
     if earlier is None:
         return loaded
     try:
-        with_classes = with_classes_of(loaded.job, earlier.plan.data.targets or ())
+        with_classes = with_classes_of(loaded.job, earlier.plan)
         if loaded.job.spec.model.auto:
             return replace(loaded.with_spec(given_fields(with_classes.spec)), earlier=earlier)
         job, choices = configured(loaded.job, {}, has_gpu=False, earlier=earlier)

@@ -129,7 +129,7 @@ def _classes(plan: Plan) -> list[str]:
 def _contributions(cases: Cases, name: str, members: Mask, plan: Plan) -> Floats:
     """Return a row for each patient among some cases; `name` is a classifier's class, or else a metric."""
     patients = cases.patients[members]
-    if not plan.data.targets:
+    if not plan.data.has_classes:
         return mean_contributions(cases.column(cases.message.metrics, name)[members], patients)
     probabilities = cases.column(cases.message.probabilities, name)[members]
     return class_contributions(probabilities, cases.column(cases.message.labels, name)[members], patients)

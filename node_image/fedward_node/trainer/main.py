@@ -12,6 +12,7 @@ import socket
 import sys
 import time
 from collections.abc import Sequence
+from importlib import import_module
 from pathlib import Path
 from typing import get_args
 
@@ -83,9 +84,9 @@ def _run(chosen: argparse.Namespace) -> int:
             compare_with_baselines(plan, chosen.model, dict(chosen.data), chosen.out)
             return 0
         case "examples":
-            from fedward_node.trainer.programs.segmentation import write_examples
-
-            write_examples(plan, chosen.model, chosen.data, chosen.out, chosen.count)
+            import_module(plan.model.program_module).write_examples(
+                plan, chosen.model, chosen.data, chosen.out, chosen.count
+            )
             return 0
         case _:
             keep_chunk_buffers()

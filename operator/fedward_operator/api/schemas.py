@@ -10,6 +10,7 @@ from typing import Any
 from pydantic import BaseModel, TypeAdapter
 
 from fedward_operator.api.common import show_duration
+from fedward_protocol.plan.applicability import SCHEMA_NOTE
 
 Schema = dict[str, Any]
 
@@ -80,6 +81,8 @@ def _resolved(schema: Mapping[str, Any], definitions: Mapping[str, Any]) -> Sche
 
 def _kept(schema: Mapping[str, Any]) -> Schema:
     kept = {name: schema[name] for name in _KEPT if name in schema}
+    if SCHEMA_NOTE in schema:
+        kept["description"] = f"{kept['description']}. {schema[SCHEMA_NOTE]}"
     default = kept.get("default")
     if schema.get("type") == "string" and isinstance(default, str) and _ISO.match(default):
         kept["default"] = show_duration(_ISO_DURATION.validate_python(default))

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
-from fedward_autoconfig.resolution import ceiling_warning
 from fedward_autoconfig.targets import names_show_positive
+from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
@@ -30,8 +30,8 @@ def cautions(
     warnings = contradictions(plan, earlier) if earlier else []
     if "auto" not in given.get("model", {}):
         return warnings
-    if too_coarse := ceiling_warning(plan, sites):
-        warnings.append(too_coarse)
+    if task := plan.model.built_in_task:
+        warnings += rules_of(task).cautions(plan, list(sites))
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
             "nothing records how model.initial prepares its scans, so model.auto derives that from these data; name "

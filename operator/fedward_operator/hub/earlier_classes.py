@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.inheritance import inherit_targets
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import FieldError, UnresolvableError, given_fields
-from fedward_protocol.plan import Target
+from fedward_protocol.plan import Plan
 
 
-def with_classes_of(job: FederatedJob, earlier: Sequence[Target]) -> FederatedJob:
+def with_classes_of(job: FederatedJob, earlier: Plan) -> FederatedJob:
     """Apply `inherit_targets` alone.
 
     Args:
         job: before `model.auto` is replaced.
-        earlier: the targets of `model.initial`; empty if they are not known.
+        earlier: the plan of `model.initial`.
 
     Raises:
         UnresolvableError: classes are in another order, or a job that only evaluates has other targets or classes.

@@ -33,7 +33,6 @@ from fedward_protocol.plan import (
 )
 from fedward_protocol.plan.evaluation import training_sites
 from fedward_protocol.privacy import score_noise, shared_noise
-from fedward_protocol.tasks import SEGMENTATION
 
 _MAX_PLAN_NBYTES = MOST_NBYTES - 64_000
 """At a hospital the plan and the job token share a Secret."""
@@ -122,13 +121,14 @@ def configured(
     auto = job.spec.model.auto
     if auto is None:
         return job, inherited.choices
+    task = job.spec.built_in_task
     memory_gib = float(parse_quantity(auto.memory or "8Gi")) / 2**30
     try:
         made = configure(
             statistics,
             inherited.spec,
             effort=auto.effort or ("full" if has_gpu else "quick"),
-            task=(job.spec.built_in_task or SEGMENTATION).name,
+            task=task.name if task else None,
             memory_gib=memory_gib,
             has_sites_of_0_2=any(each < (0, 3) for each in releases),
             has_sites_of_0_3=has_sites_of_0_3,
@@ -271,7 +271,7 @@ def _model(spec: FederatedJobSpec, code: Mapping[str, str], weights: str | None)
     script = source.script
     task = spec.built_in_task
     return Model(
-        task=task.name if task and task is not SEGMENTATION else None,  # sites of 0.2 do not have the field
+        task=task.name_in_plans if task else None,
         network=source.network,
         bundle=Bundle(files=dict(code)) if source.bundle else None,
         script=Script(files=dict(code), **script.model_dump(exclude={"config_map"})) if script else None,

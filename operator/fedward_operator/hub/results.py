@@ -14,7 +14,7 @@ from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.hub.cache import FederatedJobView, HubCaches
 from fedward_operator.hub.losses import read_losses
 from fedward_operator.hub.planning import evaluation_of
-from fedward_operator.hub.status import with_inherited_task
+from fedward_operator.hub.status import inherited_task, with_inherited_task
 from fedward_protocol.scores.known_metrics import direction_of
 
 _MOST_METRICS = 6000
@@ -79,15 +79,14 @@ def _selection_of(job: Mapping[str, Any]) -> _Selection | None:
     status = job["status"]
     if "metrics" not in status and "score" not in status:
         return None
-    chosen = tuple(each["field"] for each in status.get("choices", ()))
-    return _read_selection(json.dumps(job["spec"]), chosen)
+    return _read_selection(json.dumps(job["spec"]), inherited_task(status.get("choices", ())))
 
 
 @lru_cache(_CACHED_SPECS)
-def _read_selection(text: str, chosen: tuple[str, ...]) -> _Selection | None:
+def _read_selection(text: str, task: str | None) -> _Selection | None:
     """Read it from a spec; without the cache, a scrape of many jobs would take seconds."""
     try:
-        spec = with_inherited_task(FederatedJobSpec.model_validate(json.loads(text)), chosen)
+        spec = with_inherited_task(FederatedJobSpec.model_validate(json.loads(text)), task)
     except ValidationError:
         return None
     evaluation = evaluation_of(spec)

@@ -32,7 +32,7 @@ from fedward_protocol.plan.evaluation import name_of_mean, training_sites
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
-from fedward_protocol.tasks import CLASSIFICATION
+from fedward_protocol.tasks import TASKS, task_of_job
 from fedward_protocol.wire import federation_pb2 as pb
 
 _UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
@@ -81,7 +81,7 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     """Return the complete status of a job, with defaults, as the API server returns it."""
     if seen.progress is not None and seen.progress.attempt != decision.attempt:
         seen = replace(seen, progress=None)
-    seen = replace(seen, spec=with_inherited_task(seen.spec, [choice["field"] for choice in seen.notes.choices]))
+    seen = replace(seen, spec=with_inherited_task(seen.spec, inherited_task(seen.notes.choices)))
     before, stage, progress = seen.status, decision.stage, seen.progress
     before_sites = {site["name"]: site for site in before.get("sites") or ()}
     reported = {site.name: site for site in progress.sites} if progress else {}
@@ -128,11 +128,18 @@ def build_status(seen: Observed, decision: Decision, plan_digest: str | None) ->
     return checked.model_dump(mode="json", by_alias=True, exclude_none=True)
 
 
-def with_inherited_task(spec: FederatedJobSpec, chosen_fields: Sequence[str]) -> FederatedJobSpec:
-    """Return the spec, which names no task if the job has taken its targets from `model.initial`."""
-    if "data.targets" not in chosen_fields:
+def inherited_task(choices: Sequence[Mapping[str, str]]) -> str | None:
+    """Return the task that a job's choices show: it may have taken its task or its targets from `model.initial`."""
+    chosen = {choice["field"]: choice["value"] for choice in choices}
+    implied = task_of_job(None, has_targets=True).name if "data.targets" in chosen else None
+    return chosen.get("model.task", implied)
+
+
+def with_inherited_task(spec: FederatedJobSpec, task: str | None) -> FederatedJobSpec:
+    """Return the spec with the result of `inherited_task`, unless it names a task itself."""
+    if spec.model.task or task not in TASKS:
         return spec
-    return spec.model_copy(update={"model": spec.model.model_copy(update={"task": CLASSIFICATION.name})})
+    return spec.model_copy(update={"model": spec.model.model_copy(update={"task": task})})
 
 
 def _shown(means: Mapping[str, float], spec: FederatedJobSpec, most: int) -> dict[str, float]:

@@ -28,3 +28,8 @@ def reserve_for_test(patients: set[str], usable: set[str], count: int, seed: int
 
 def _ranked(patients: Iterable[str], seed: int) -> list[str]:
     return sorted(patients, key=lambda each: hashlib.sha256(f"{seed}:{each}".encode(errors="surrogatepass")).digest())
+
+
+def estimate_training(size: int, held_out: float) -> int:
+    """Return about how many of a site's patients or cases train; a data set can have a split of its own."""
+    return max(1, round(size * (1 - held_out)))

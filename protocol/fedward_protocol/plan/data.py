@@ -9,7 +9,9 @@ from pydantic import (
 )
 
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS
+from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
+from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION, TASKS_WITH_TARGETS
 
 
 class LabelValue(Frozen):
@@ -20,7 +22,7 @@ class LabelValue(Frozen):
 
 
 class Target(Frozen):
-    """What a classifier predicts."""
+    """A column that the model predicts."""
 
     name: Annotated[str, Field(min_length=1, max_length=LONGEST_NAME, description="A column of labels.csv")]
     classes: (
@@ -32,6 +34,7 @@ class Target(Frozen):
                 description="Its values; of two, the second is the positive one. If left out, model.auto lists those "
                 "of all sites",
             ),
+            AppliesTo(CLASSIFICATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -44,6 +47,7 @@ class Target(Frozen):
                 description="Of two classes, the probability from which the second is predicted. If left out, the "
                 "validation patients decide; a job that only evaluates has that of model.initial",
             ),
+            AppliesTo(CLASSIFICATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -60,6 +64,7 @@ class Data(Frozen):
     modalities: Annotated[
         tuple[Annotated[str, Field(max_length=32)], ...],
         Field(min_length=1, max_length=16, description="Which volumes a case must have, in channel order"),
+        AppliesTo(bundles=False),
     ] = ("t1c", "t1n", "t2w", "t2f")
     regions: (
         Annotated[
@@ -73,6 +78,7 @@ class Data(Frozen):
                 description="What to segment: each region by the names of its labels in dataset.json; "
                 "BraTS' wt, tc and et where left out",
             ),
+            AppliesTo(SEGMENTATION, bundles=False),
         ]
         | None
     ) = None
@@ -84,12 +90,13 @@ class Data(Frozen):
                 description="Regular expression whose first group is the patient in a case's name; all cases of a "
                 "patient fall on one side of the split",
             ),
+            AppliesTo(bundles=False),
         ]
         | None
     ) = None
-    validation_fraction: Annotated[float, Field(gt=0, lt=1, description="Share of patients held out at each site")] = (
-        0.2
-    )
+    validation_fraction: Annotated[
+        float, Field(gt=0, lt=1, description="Share of patients held out at each site"), AppliesTo(bundles=False)
+    ] = 0.2
     test_fraction: (
         Annotated[
             float,
@@ -100,6 +107,7 @@ class Data(Frozen):
     unreadable_cases: Annotated[
         Literal["skip", "stop"],
         Field(description="Whether a case that cannot be read is left out and counted, or stops the site"),
+        AppliesTo(bundles=False),
     ] = "skip"
     label_values: (
         Annotated[
@@ -109,16 +117,23 @@ class Data(Frozen):
                 max_length=MOST_REGIONS,
                 description="Values in predicted label maps; where regions overlap, a later one covers an earlier one",
             ),
+            AppliesTo(SEGMENTATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
     targets: (
         Annotated[
             tuple[Target, ...],
-            Field(min_length=1, max_length=MOST_TARGETS, description="What to classify the cases by"),
+            Field(min_length=1, max_length=MOST_TARGETS, description="The columns to predict"),
+            AppliesTo(*TASKS_WITH_TARGETS),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def has_classes(self) -> bool:
+        """Whether a target lists classes, so that scores are counted by class. A training program's may, too."""
+        return any(target.classes for target in self.targets or ())
 
     @property
     def wanted_classes(self) -> dict[str, tuple[str, ...]] | None:

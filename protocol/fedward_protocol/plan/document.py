@@ -62,6 +62,11 @@ class Plan(Frozen):
         return self
 
     @property
+    def sections(self) -> dict[str, Frozen]:
+        """The parts whose fields can declare the tasks that they apply to."""
+        return {"model": self.model, "data": self.data, "training": self.training, "evaluation": self.evaluation}
+
+    @property
     def training_sites(self) -> tuple[str, ...]:
         """The sites that train, select the model and count towards the quorum."""
         return training_sites(self.sites, self.evaluation)

@@ -13,6 +13,7 @@ from pydantic import (
 from fedward_protocol.datasets.classes import LONGEST_NAME
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Millimetres, Name, is_unset
 from fedward_protocol.scores.known_metrics import Direction
+from fedward_protocol.tasks import TASKS
 
 MOST_METRICS = 64
 """The most metrics in one report, and over all reports of a job, unless `evaluation.maxMetrics` allows more."""
@@ -80,8 +81,9 @@ class Evaluation(Frozen):
         str,
         Field(
             max_length=64,
-            description="The metric by which the best model is kept; where left out, dice for built-in segmentation, "
-            "auc for built-in classification, and the last model for other programs",
+            description="The metric by which the best model is kept; where left out, "
+            + "".join(f"{task.default_metric} for built-in {task.name}, " for task in TASKS.values())
+            + "and the last model for other programs",
         ),
     ] = ""
     direction: Annotated[

@@ -14,8 +14,10 @@ _OTHER = Normalization(method="nonzero")
 
 
 def normalization_of(plan: Plan) -> tuple[Normalization, ...]:
-    """Return how a plan of a built-in task scales each channel. No classifier is older than today's default."""
-    unstated = default_normalization if plan.data.targets else implied_normalization
+    """Return how a plan of a built-in task scales each channel. Only the first task is older than today's default."""
+    task = plan.model.built_in_task
+    is_of_0_2 = task is None or task.name_in_plans is None
+    unstated = implied_normalization if is_of_0_2 else default_normalization
     return plan.training.normalization or unstated(plan.data.modalities)
 
 

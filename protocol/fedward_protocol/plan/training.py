@@ -10,7 +10,9 @@ from pydantic import (
     model_validator,
 )
 
+from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, RegionName, Voxels, is_unset
+from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 
 class Optimizer(Frozen):
@@ -136,12 +138,14 @@ class Training(Frozen):
         float,
         Field(ge=0, le=100, description="FedProx: weight μ of the pull towards the global model (Li et al., 2020)"),
     ] = 0.0
-    batch_size: Annotated[int, Field(ge=1, le=256, description="Crops in a step")] = 1
-    optimizer: Annotated[Optimizer, Field(description="Made anew each round")] = Optimizer()
+    batch_size: Annotated[int, Field(ge=1, le=256, description="Crops in a step"), AppliesTo(bundles=False)] = 1
+    optimizer: Annotated[Optimizer, Field(description="Made anew each round"), AppliesTo(bundles=False)] = Optimizer()
     loss: Annotated[
-        Literal["DiceFocal", "DiceCE"], Field(description="Sum of Dice and focal, or of Dice and cross-entropy")
+        Literal["DiceFocal", "DiceCE"],
+        Field(description="Sum of Dice and focal, or of Dice and cross-entropy"),
+        AppliesTo(SEGMENTATION, bundles=False),
     ] = "DiceFocal"
-    amp: Annotated[bool, Field(description="Mixed precision where there is a GPU")] = True
+    amp: Annotated[bool, Field(description="Mixed precision where there is a GPU"), AppliesTo(bundles=False)] = True
     cpu_amp: (
         Annotated[bool, Field(description="Built-in task: mixed precision on a CPU that has bfloat16 instructions")]
         | None
@@ -154,6 +158,7 @@ class Training(Frozen):
             description="Voxels of a training crop and of the sliding window, two numbers for 2D images; "
             "a smaller scan is padded to it",
         ),
+        AppliesTo(bundles=False),
     ] = (128, 128, 128)
     spacing: (
         Annotated[
@@ -163,16 +168,23 @@ class Training(Frozen):
                 max_length=3,
                 description="Millimetres between voxels that every case is resampled to; as it is where left out",
             ),
+            AppliesTo(SEGMENTATION, bundles=False),
         ]
         | None
     ) = None
     resize: (
-        Annotated[bool, Field(description="Resize every 2D image to the patch, whatever its size; replaces spacing")]
+        Annotated[
+            bool,
+            Field(description="Resize every 2D image to the patch, whatever its size; replaces spacing"),
+            AppliesTo(SEGMENTATION),
+        ]
         | None
     ) = Field(None, exclude_if=is_unset)
-    cache_rate: Annotated[float, Field(ge=0, le=1, description="Largest share of the cases kept prepared on disk")] = (
-        1.0
-    )
+    cache_rate: Annotated[
+        float,
+        Field(ge=0, le=1, description="Largest share of the cases kept prepared on disk"),
+        AppliesTo(bundles=False),
+    ] = 1.0
     weight_cap: (
         Annotated[
             int,
@@ -188,6 +200,7 @@ class Training(Frozen):
         Annotated[
             Literal["sigmoid", "softmax"],
             Field(description="softmax for regions that exclude each other; sigmoid, if left out, lets them overlap"),
+            AppliesTo(SEGMENTATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -225,6 +238,7 @@ class Training(Frozen):
                 description="Share of the crops that are centred on a region, the others lie anywhere; "
                 "if left out, background and each region are equally likely",
             ),
+            AppliesTo(SEGMENTATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -242,6 +256,7 @@ class Training(Frozen):
                 description="Regions that are always one piece; the model keeps only their largest connected "
                 "component if that improves the sites' validation Dice",
             ),
+            AppliesTo(SEGMENTATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -251,9 +266,10 @@ class Training(Frozen):
             Field(
                 ge=0,
                 le=1000,
-                description="Built-in segmentation: rounds that each site trains its own copy of the delivered model; "
+                description="Rounds that each site trains its own copy of the delivered model; "
                 "the copy stays there, and is kept if it is better on the site's validation patients",
             ),
+            AppliesTo(SEGMENTATION, own_code=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -266,6 +282,7 @@ class Training(Frozen):
                 description="L2 penalties of a classifier's linear head, strongest first; each gets an equal share of "
                 "the rounds, and the model that is best on the validation patients is kept",
             ),
+            AppliesTo(CLASSIFICATION),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)

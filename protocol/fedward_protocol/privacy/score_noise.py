@@ -86,7 +86,7 @@ def noisy_metrics(plan: Plan, *, is_test: bool) -> tuple[str, ...]:
     if is_test:
         names.append(task.default_metric)
         regions = sorted(plan.data.regions or brats.NAMES)
-        if not plan.data.targets and 1 < len(regions) <= _MOST_REGIONS:
+        if task.has_regions and not plan.data.has_classes and 1 < len(regions) <= _MOST_REGIONS:
             names += [f"{task.default_metric}_{region}" for region in regions]
     return tuple(dict.fromkeys(names))
 
@@ -100,7 +100,9 @@ def conflicts(plan: Plan) -> Iterator[str]:
         yield "noise covers only the scores of the built-in tasks; remove it, or remove the bundle or script"
         return
     metric = plan.evaluation.metric or task.default_metric
-    if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
+    if not task.noisy_metrics:
+        yield f"no metric of {task.name} can leave with noise; remove it"
+    elif not can_have_noise(task, metric, tuple(plan.data.regions or ())):
         yield f"{metric} does not leave with noise; set evaluation.metric to {' or '.join(task.noisy_metrics)}"
     if plan.training.largest_component:
         yield "the vote on post-processing would leave without noise; remove training.largestComponent"

@@ -6,6 +6,7 @@ import math
 from collections.abc import Iterable, Sequence
 
 from fedward_protocol.classifier import has_exact_head
+from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.plan import Filter, GaussianNoise, Percentile, Plan, SparseVector
 from fedward_protocol.privacy.sampled import Sampling
 from fedward_protocol.privacy.shared_noise import job_mu, noise_parts
@@ -48,9 +49,8 @@ def can_be_estimated(plan: Plan) -> bool:
 
 
 def training_patients(plan: Plan, patients: int) -> int:
-    """Return about how many of a site's patients train; a data set can have a split of its own."""
-    share = 1 - plan.data.validation_fraction - (plan.data.test_fraction or 0)
-    return max(1, round(share * patients))
+    """Return about how many of a site's patients train."""
+    return estimate_training(patients, plan.data.validation_fraction + (plan.data.test_fraction or 0))
 
 
 def learning_warning(plan: Plan, parameters: int, site_patients: Sequence[int]) -> str | None:

@@ -255,7 +255,8 @@ spec:
                     - files
                   modalities:
                     type: array
-                    description: 'Which volumes a case must have, in channel order. Default: ["t1c", "t1n", "t2w", "t2f"]'
+                    description: 'Which volumes a case must have, in channel order. Bundles ignore it. Default: ["t1c", "t1n",
+                      "t2w", "t2f"]'
                     minItems: 1
                     maxItems: 16
                     items:
@@ -264,18 +265,18 @@ spec:
                   regions:
                     type: object
                     description: 'What to segment: each region by the names of its labels in dataset.json; BraTS'' wt, tc
-                      and et where left out'
+                      and et where left out. Task: segmentation. Bundles ignore it'
                     minProperties: 1
                     maxProperties: 512
                     x-kubernetes-preserve-unknown-fields: true
                   patientPattern:
                     type: string
                     description: Regular expression whose first group is the patient in a case's name; all cases of a patient
-                      fall on one side of the split
+                      fall on one side of the split. Bundles ignore it
                     maxLength: 256
                   validationFraction:
                     type: number
-                    description: 'Share of patients held out at each site. Default: 0.2'
+                    description: 'Share of patients held out at each site. Bundles ignore it. Default: 0.2'
                     minimum: 0
                     exclusiveMinimum: true
                     maximum: 1
@@ -289,14 +290,15 @@ spec:
                     exclusiveMaximum: true
                   unreadableCases:
                     type: string
-                    description: 'Whether a case that cannot be read is left out and counted, or stops the site. Default:
-                      "skip"'
+                    description: 'Whether a case that cannot be read is left out and counted, or stops the site. Bundles ignore
+                      it. Default: "skip"'
                     enum:
                     - skip
                     - stop
                   labelValues:
                     type: array
-                    description: Values in predicted label maps; where regions overlap, a later one covers an earlier one
+                    description: 'Values in predicted label maps; where regions overlap, a later one covers an earlier one.
+                      Task: segmentation'
                     minItems: 1
                     maxItems: 512
                     items:
@@ -317,12 +319,12 @@ spec:
                           maximum: 65535
                   targets:
                     type: array
-                    description: What to classify the cases by
+                    description: 'The columns to predict. Task: classification'
                     minItems: 1
                     maxItems: 32
                     items:
                       type: object
-                      description: What a classifier predicts.
+                      description: A column that the model predicts.
                       required:
                       - name
                       properties:
@@ -333,8 +335,8 @@ spec:
                           maxLength: 64
                         classes:
                           type: array
-                          description: Its values; of two, the second is the positive one. If left out, model.auto lists those
-                            of all sites
+                          description: 'Its values; of two, the second is the positive one. If left out, model.auto lists
+                            those of all sites. Task: classification'
                           minItems: 2
                           maxItems: 64
                           items:
@@ -343,8 +345,8 @@ spec:
                             maxLength: 64
                         threshold:
                           type: number
-                          description: Of two classes, the probability from which the second is predicted. If left out, the
-                            validation patients decide; a job that only evaluates has that of model.initial
+                          description: 'Of two classes, the probability from which the second is predicted. If left out, the
+                            validation patients decide; a job that only evaluates has that of model.initial. Task: classification'
                           minimum: 0
                           maximum: 1
               sites:
@@ -423,12 +425,12 @@ spec:
                     maximum: 100
                   batchSize:
                     type: integer
-                    description: 'Crops in a step. Default: 1'
+                    description: 'Crops in a step. Bundles ignore it. Default: 1'
                     minimum: 1
                     maximum: 256
                   optimizer:
                     type: object
-                    description: Made anew each round
+                    description: Made anew each round. Bundles ignore it
                     properties:
                       name:
                         type: string
@@ -459,20 +461,21 @@ spec:
                     default: {}
                   loss:
                     type: string
-                    description: 'Sum of Dice and focal, or of Dice and cross-entropy. Default: "DiceFocal"'
+                    description: 'Sum of Dice and focal, or of Dice and cross-entropy. Task: segmentation. Bundles ignore
+                      it. Default: "DiceFocal"'
                     enum:
                     - DiceFocal
                     - DiceCE
                   amp:
                     type: boolean
-                    description: 'Mixed precision where there is a GPU. Default: true'
+                    description: 'Mixed precision where there is a GPU. Bundles ignore it. Default: true'
                   cpuAmp:
                     type: boolean
                     description: 'Built-in task: mixed precision on a CPU that has bfloat16 instructions'
                   patch:
                     type: array
                     description: 'Voxels of a training crop and of the sliding window, two numbers for 2D images; a smaller
-                      scan is padded to it. Default: [128, 128, 128]'
+                      scan is padded to it. Bundles ignore it. Default: [128, 128, 128]'
                     minItems: 2
                     maxItems: 3
                     items:
@@ -481,7 +484,8 @@ spec:
                       maximum: 2048
                   spacing:
                     type: array
-                    description: Millimetres between voxels that every case is resampled to; as it is where left out
+                    description: 'Millimetres between voxels that every case is resampled to; as it is where left out. Task:
+                      segmentation. Bundles ignore it'
                     minItems: 2
                     maxItems: 3
                     items:
@@ -491,10 +495,10 @@ spec:
                       exclusiveMinimum: true
                   resize:
                     type: boolean
-                    description: Resize every 2D image to the patch, whatever its size; replaces spacing
+                    description: 'Resize every 2D image to the patch, whatever its size; replaces spacing. Task: segmentation'
                   cacheRate:
                     type: number
-                    description: 'Largest share of the cases kept prepared on disk. Default: 1.0'
+                    description: 'Largest share of the cases kept prepared on disk. Bundles ignore it. Default: 1.0'
                     minimum: 0
                     maximum: 1
                   weightCap:
@@ -543,7 +547,8 @@ spec:
                       message: needs exactly one of "noiseMultiplier" and "targetEpsilon"
                   activation:
                     type: string
-                    description: softmax for regions that exclude each other; sigmoid, if left out, lets them overlap
+                    description: 'softmax for regions that exclude each other; sigmoid, if left out, lets them overlap. Task:
+                      segmentation'
                     enum:
                     - sigmoid
                     - softmax
@@ -636,8 +641,8 @@ spec:
                         maximum: 0.5
                   foregroundFraction:
                     type: number
-                    description: Share of the crops that are centred on a region, the others lie anywhere; if left out, background
-                      and each region are equally likely
+                    description: 'Share of the crops that are centred on a region, the others lie anywhere; if left out, background
+                      and each region are equally likely. Task: segmentation'
                     minimum: 0
                     maximum: 1
                   warmupSteps:
@@ -647,22 +652,22 @@ spec:
                     maximum: 10000
                   largestComponent:
                     type: array
-                    description: Regions that are always one piece; the model keeps only their largest connected component
-                      if that improves the sites' validation Dice
+                    description: 'Regions that are always one piece; the model keeps only their largest connected component
+                      if that improves the sites'' validation Dice. Task: segmentation'
                     maxItems: 512
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
                   adaptationRounds:
                     type: integer
-                    description: 'Built-in segmentation: rounds that each site trains its own copy of the delivered model;
-                      the copy stays there, and is kept if it is better on the site''s validation patients'
+                    description: Rounds that each site trains its own copy of the delivered model; the copy stays there, and
+                      is kept if it is better on the site's validation patients. Built-in segmentation only
                     minimum: 0
                     maximum: 1000
                   penalties:
                     type: array
-                    description: L2 penalties of a classifier's linear head, strongest first; each gets an equal share of
-                      the rounds, and the model that is best on the validation patients is kept
+                    description: 'L2 penalties of a classifier''s linear head, strongest first; each gets an equal share of
+                      the rounds, and the model that is best on the validation patients is kept. Task: classification'
                     minItems: 1
                     maxItems: 32
                     items:

@@ -27,6 +27,7 @@ from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan, seed_of
+from fedward_protocol.plan.applicability import misplaced_fields
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -35,7 +36,8 @@ def main() -> None:
     """Take part in a job."""
     job = fedward.job()
     plan = Plan.model_validate(job.plan)
-    for field, text in classifier.conflicts(plan.model, plan.data, plan.training):
+    conflicts = classifier.conflicts(plan.model, plan.data, plan.training)
+    for field, text in (*conflicts, *misplaced_fields(plan.model.built_in_task, plan.sections)):
         raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
     patients_of([], plan.data.patient_pattern)  # refuses what is no regular expression
     reuse_freed_memory()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import Literal
 
-from pydantic import Field, model_validator
+from pydantic import BaseModel, Field, model_validator
 
 from fedward_operator.api import deprecated
 from fedward_operator.api.common import ApiVersion, Duration, Labels, Metadata, PositiveDuration, Quorum, Resource
@@ -13,7 +13,7 @@ from fedward_operator.api.job.model import ModelSource
 from fedward_operator.api.job.tracking import Tracking
 from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
 from fedward_protocol.plan import Aggregation, Data, Evaluation, FedAvg, Name, Privacy, Study, Training, is_unset
-from fedward_protocol.tasks import CLASSIFICATION, BuiltInTask, built_in_task
+from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 IMAGE_NEEDED = (
     "a script without configMap is a file in the trainer image: name that image in spec.image, by digest "
@@ -104,8 +104,14 @@ class FederatedJobSpec(deprecated.JobFields):
     @property
     def built_in_task(self) -> BuiltInTask | None:
         """The task that trains the model, or None for a bundle or a script."""
-        name = self.model.task or (CLASSIFICATION.name if self.data.targets else None)
-        return built_in_task(name, has_own_code=bool(self.model.bundle or self.model.script))
+        if self.model.bundle or self.model.script:
+            return None
+        return task_of_job(self.model.task, has_targets=bool(self.data.targets))
+
+    @property
+    def sections(self) -> dict[str, BaseModel]:
+        """The parts whose fields can declare the tasks that they apply to."""
+        return {"model": self.model, "data": self.data, "training": self.training, "evaluation": self.evaluation}
 
     @model_validator(mode="after")
     def _has_rounds(self) -> FederatedJobSpec:

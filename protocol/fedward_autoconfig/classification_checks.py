@@ -1,0 +1,72 @@
+"""The classification task: its refusals and warnings, and what it takes from `model.initial`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_autoconfig.draft import Choice, Draft
+from fedward_autoconfig.earlier import REASON, EarlierModel, inherit_field, outputs
+from fedward_autoconfig.settings import Settings
+from fedward_protocol import classifier
+from fedward_protocol.classifier import FIRST_STEP
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import FedAdam, FedAvgM, FedYogi, Plan
+
+
+def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
+    """Yield each field that cannot be followed, and what to do about it."""
+    yield from classifier.conflicts(job.model, job.data, job.training)
+    if job.training.penalties and isinstance(job.aggregation, FedAvgM | FedAdam | FedYogi):
+        yield "aggregation.algorithm", "a linear head has its own solver, which a second one would disturb; use FedAvg"
+    if job.training.penalties and 0 < job.rounds < FIRST_STEP:
+        yield "rounds.count", f"a linear head takes its first step in round {FIRST_STEP}; give 20 for each penalty"
+    patient_rounds = (job.patience or FIRST_STEP) * job.evaluation.every
+    if job.training.penalties and job.rounds and patient_rounds < FIRST_STEP:
+        yield "rounds.patience", f"it would run out before a linear head's first step in round {FIRST_STEP}; raise it"
+    if job.evaluation.metric not in ("", *classifier.METRICS):
+        yield "evaluation.metric", f"a classifier reports {', '.join(classifier.METRICS)}; choose one of them"
+
+
+def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
+    """Let a job that only evaluates decide as the earlier model did. A classifier has no regions."""
+    _inherit_head(draft, earlier.plan)
+    if draft.only_evaluates and not draft.has_sites_of_0_3:
+        _inherit_thresholds(draft, earlier)
+    return False
+
+
+def _inherit_head(draft: Draft, earlier: Plan) -> None:
+    """Let a job that only evaluates build the same linear head: a private one scales its features differently."""
+    if not draft.only_evaluates or draft.is_private or draft.get("training.penalties"):
+        return
+    inherit_field(draft, "training.penalties", earlier.training.penalties)
+    if private := earlier.training.differential_privacy:
+        # Shared noise needs several sites, and nothing is trained.
+        inherit_field(draft, "training.differentialPrivacy", private.model_copy(update={"shared_noise": None}))
+
+
+def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
+    """Keep a classifier's decision rule. A job that trains changes the probabilities, so it needs a new one."""
+    for position, target in enumerate(draft.get("data.targets")):
+        threshold = earlier.threshold_of(position)
+        if target.get("threshold") is None and threshold is not None:
+            target["threshold"] = threshold
+            draft.choices.append(Choice(f"data.targets[{position}].threshold", threshold, REASON))
+
+
+def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
+    """Warn if a job that only evaluates decides otherwise than the earlier model did."""
+    if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
+        return
+    for position, target in enumerate(plan.data.targets or ()):
+        theirs = earlier.threshold_of(position)
+        subject = f"the threshold of {target.name}"
+        if target.threshold is not None and theirs not in (None, target.threshold):
+            yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
+        elif target.threshold is None and theirs is not None:
+            yield (
+                f"{subject} is chosen again, although model.initial has {theirs:.3g}; "
+                "keeping it needs version 0.4 at every site, and no image of the job's own"
+            )
+        elif target.threshold is None and len(target.classes or ()) == 2:
+            yield f"{subject} is chosen again, because none is recorded for model.initial; give it in data.targets"

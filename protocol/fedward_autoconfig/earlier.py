@@ -1,0 +1,62 @@
+"""The model of `model.initial`, and what the tasks share when they take its settings."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from fedward_autoconfig.draft import Draft
+from fedward_protocol.classifier import THRESHOLD, thresholds_by_target
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.plan import Frozen, Plan, Target
+
+REASON = "as in model.initial"
+
+
+@dataclass(frozen=True, slots=True)
+class EarlierModel:
+    """What is known about the weights of `model.initial`.
+
+    Attributes:
+        plan: of the job that delivered them.
+        thresholds: of a classifier, by the key of a class; None if they were not recorded.
+        has_local_layers: whether the weights include a site's values of `model.local`.
+    """
+
+    plan: Plan
+    thresholds: Mapping[str, float] | None = None
+    has_local_layers: bool = False
+
+    def threshold_of(self, position: int) -> float | None:
+        """Return the probability from which a target's second class is predicted; None if unknown, or it has more."""
+        target = (self.plan.data.targets or ())[position]
+        if self.thresholds is None or len(target.classes or ()) != 2:
+            return target.threshold
+        return thresholds_by_target(self.plan.data, self.thresholds).get(position, THRESHOLD)
+
+
+def inherit_field(draft: Draft, field: str, value: Any) -> None:
+    """Give a job the earlier model's value, unless that is None or the job has its own."""
+    if value is not None:
+        draft.choose(field, as_json(value), REASON)
+
+
+def names_brats(draft: Draft) -> bool:
+    """Return whether a job trains on BraTS, whose channels and regions are the defaults."""
+    return str(draft.get("data.format")).startswith("brats") and not draft.only_evaluates
+
+
+def outputs(targets: Iterable[Target]) -> list[list[str]]:
+    """Return the name and the classes of each target, without differences of spelling."""
+    return [[class_name(name) for name in (target.name, *(target.classes or ()))] for target in targets]
+
+
+def as_json(value: Any) -> Any:
+    """Return a plan's value as camelCase JSON."""
+
+    def fields(section: Frozen) -> dict[str, Any]:
+        return section.model_dump(mode="json", by_alias=True, exclude_none=True)
+
+    return json.loads(json.dumps(value, default=fields))

@@ -1,0 +1,107 @@
+"""The segmentation task: the order of its rules, its refusals and warnings, and what it takes from `model.initial`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_autoconfig.adaptation import choose_adaptation
+from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
+from fedward_autoconfig.channels import choose_channels
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.earlier import EarlierModel, inherit_field, names_brats
+from fedward_autoconfig.geometry import choose_geometry
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.postprocessing import choose_postprocessing
+from fedward_autoconfig.regions import choose_regions, declares_labels
+from fedward_autoconfig.resolution import ceiling_warning, state_ceilings
+from fedward_autoconfig.schedule import choose_schedule
+from fedward_autoconfig.settings import Settings
+from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Plan, metric_name, needed_metrics
+from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
+from fedward_protocol.scores.region_metrics import MEASURES, metric_names
+
+
+def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
+    """Apply the rules, each after those that it depends on."""
+    channels = choose_channels(draft, pool)
+    outputs = choose_regions(draft, pool)
+    if uses_slices(draft, pool):
+        geometry = choose_slices(draft, pool, outputs, memory_gib)
+    else:
+        geometry = choose_geometry(draft, pool, channels, outputs, memory_gib)
+    state_ceilings(draft, pool)
+    choose_mirror(draft, pool, geometry)
+    choose_mirrored_prediction(draft)
+    choose_augmentation(draft, geometry)
+    choose_schedule(draft, pool, geometry)
+    choose_postprocessing(draft, pool)
+    choose_adaptation(draft, pool)
+
+
+def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
+    """Yield each field that cannot be followed, and what to do about it."""
+    network = job.model.network
+    if network and network.name == DINOV2:
+        yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
+    elif network and network.pretrained == DINOV2_SMALL.name:
+        yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+    if job.training.adaptation_rounds and job.model.local:
+        yield "training.adaptationRounds", "model.local gives each site its own model already; remove one of the two"
+    if job.training.adaptation_rounds and job.training.differential_privacy:
+        yield "training.adaptationRounds", "would give a second model that the job's ε does not cover; remove it"
+    yield from _dropped_metric(job)
+
+
+def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
+    """Refuse to select the model by a region's metric that `evaluation.maxMetrics` leaves no room for."""
+    regions = list(job.data.regions or ())
+    evaluation = job.evaluation
+    metric = metric_name(evaluation.metric) if evaluation.metric else ""
+
+    def is_reported(most: int) -> bool:
+        return metric in metric_names(regions, most, with_surface_dice=evaluation.surface_tolerance is not None)
+
+    enough_for_all = len(MEASURES) * (len(regions) + 1) + 1
+    if is_reported(enough_for_all) and not is_reported(evaluation.most_metrics):
+        allowed = needed_metrics(len(regions))
+        cause = f"with {len(regions)} regions, {metric} is not among the {evaluation.most_metrics} metrics of a site"
+        remedy = f"set evaluation.maxMetrics to {allowed}" if is_reported(allowed) else "choose a mean, such as dice"
+        yield "evaluation.metric", f"{cause}; {remedy}"
+
+
+def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+    """Warn of a grid that is too coarse for a label."""
+    if too_coarse := ceiling_warning(plan, sites):
+        yield too_coarse
+
+
+def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:
+    """Take the earlier job's regions where they fit, and return whether the job has the same ones."""
+    earlier = model.plan
+    regions = earlier.data.regions
+    are_brats = [site.format.startswith("brats") for site in sites]
+    if regions is None:
+        fits = all(are_brats)
+    else:
+        fits = all(declares_labels(site, regions) for site in sites) if sites else not names_brats(draft)
+    if draft.get("data.regions") is None:
+        if not (fits or draft.only_evaluates):
+            return False
+        inherit_field(draft, "data.regions", regions)
+        if regions is None and not all(are_brats):
+            draft.kept |= {"data.regions", "data.labelValues"}
+        else:
+            inherit_field(draft, "data.labelValues", earlier.data.label_values)
+    names = draft.get("data.regions") or BRATS_REGIONS
+    has_same_outputs = set(names) == set(regions or BRATS_REGIONS)
+    if has_same_outputs or draft.only_evaluates:
+        inherit_field(draft, "training.activation", earlier.training.activation or "sigmoid")
+    # As in `choose_postprocessing`: with noise or frozen tensors, a job that trains cannot vote.
+    can_vote = not draft.has_noise and draft.get("model.trainable") is None
+    if has_same_outputs and (can_vote or draft.only_evaluates):
+        inherit_field(draft, "training.largestComponent", earlier.training.largest_component)
+    return has_same_outputs

@@ -1,0 +1,64 @@
+"""How each built-in task completes and checks a job."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+
+from fedward_autoconfig.classification import configure_classification
+from fedward_autoconfig.classification_checks import classification_conflicts, inherit_classifier, other_thresholds
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.earlier import EarlierModel
+from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.segmentation import (
+    configure_segmentation,
+    inherit_regions,
+    segmentation_cautions,
+    segmentation_conflicts,
+)
+from fedward_autoconfig.settings import Settings
+from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan import Plan
+from fedward_protocol.tasks import BuiltInTask, TaskName
+
+
+@dataclass(frozen=True, slots=True)
+class TaskRules:
+    """One task's row.
+
+    Attributes:
+        configure: completes an automatic job, given the sites' statistics and a training step's memory in GiB.
+        conflicts: yields each field of an explicit job that cannot be followed, with cause and remedy. Fields that
+            `AppliesTo` gives to other tasks are refused already.
+        cautions: yields warnings about an automatic plan, given the statistics of the sites that share them.
+        inherit: takes what only this task needs from `model.initial`, and returns whether the job has the same regions.
+            Channels, targets, network and patch are taken for every task.
+        contradictions: yields warnings about settings of only this task that differ from those of `model.initial`.
+    """
+
+    configure: Callable[[Draft, Pool, float], None]
+    conflicts: Callable[[Settings], Iterable[tuple[str, str]]]
+    cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
+    inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
+    contradictions: Callable[[Plan, EarlierModel], Iterable[str]] = lambda *_: ()
+
+
+_ROWS: Mapping[TaskName, TaskRules] = {
+    "segmentation": TaskRules(
+        configure=configure_segmentation,
+        conflicts=segmentation_conflicts,
+        cautions=segmentation_cautions,
+        inherit=inherit_regions,
+    ),
+    "classification": TaskRules(
+        configure=configure_classification,
+        conflicts=classification_conflicts,
+        inherit=inherit_classifier,
+        contradictions=other_thresholds,
+    ),
+}
+
+
+def rules_of(task: BuiltInTask) -> TaskRules:
+    """Return a task's row."""
+    return _ROWS[task.name]
