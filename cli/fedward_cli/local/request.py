@@ -62,7 +62,7 @@ class Request:
         training = parse_sites(self.sites)
         external = parse_sites(self.external_sites, "--external-site")
         if external and not training:
-            raise InputError("--external-site: also name the sites that train, with --site NAME=DIR")
+            raise InputError("--external-site: a job also needs a --site NAME=DIR, even with --rounds 0")
         for name, folder in external.items():
             if name in training or folder in training.values():
                 raise InputError(f"--external-site {name}: a --site has this name or folder, so it is not external")

@@ -97,3 +97,8 @@ def test_an_external_site_takes_part_without_training(save):
     assert (plan.sites, plan.training_sites) == (("east", "north"), ("north",))
     assert (plan.data.test_fraction, plan.evaluation.train_alone) == (0.25, True)
     assert "not external" in save({}, "--external-site=east=code/north", code=2)
+
+
+def test_an_external_site_alone_is_refused_also_without_rounds(tmp_path, command):
+    refusal = command("run", f"--external-site=east={tmp_path}", "--rounds=0", code=2).err
+    assert "a job also needs a --site" in refusal
