@@ -64,10 +64,12 @@ MOVED: dict[str, str | tuple[str, ...]] = {
     "fedward_imaging.lean_import": "fedward_imaging.training.lean_import",
     "fedward_imaging.measurements": "fedward_imaging.survey.measurements",
     "fedward_imaging.prediction": "fedward_imaging.segmentation.prediction",
+    "fedward_imaging.prediction.description": "fedward_imaging.training.description",
     "fedward_imaging.prediction.plausibility": "fedward_imaging.training.plausibility",
     "fedward_imaging.segmentation.cache": "fedward_imaging.training.cache",
     "fedward_imaging.segmentation.checkpoint": "fedward_imaging.training.checkpoint",
     "fedward_imaging.segmentation.layers": "fedward_imaging.training.layers",
+    "fedward_imaging.segmentation.prediction.description": "fedward_imaging.training.description",
     "fedward_imaging.segmentation.prediction.plausibility": "fedward_imaging.training.plausibility",
     "fedward_imaging.statistics": "fedward_imaging.survey.statistics",
     "fedward_node.gateway.privacy": (

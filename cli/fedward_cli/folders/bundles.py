@@ -14,7 +14,7 @@ from fedward_cli.folders.label_values import read_label_values
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.folders.run import Folder
 from fedward_imaging.classification.head import SOLVER
-from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
+from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.plan import Plan

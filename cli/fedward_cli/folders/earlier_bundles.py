@@ -9,7 +9,7 @@ from typing import Any
 
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS
-from fedward_imaging.segmentation.prediction.description import Description
+from fedward_imaging.training.description import Description
 from fedward_protocol.plan import Data, Model, Network, Training, metric_name
 
 _SIGNATURE = "trained with federated learning; no scan left its hospital"

@@ -9,9 +9,9 @@ from typing import Any
 
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice
 from fedward_imaging.datasets.discovery.layouts import region_names
-from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
 from fedward_imaging.segmentation.specification import is_softmax, network_arguments
+from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET

@@ -16,7 +16,7 @@ from fedward_cli.folders.earlier_bundles import read_earlier_bundle
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
 from fedward_cli.records import OWN_MODELS, parse
-from fedward_imaging.segmentation.prediction.description import DESCRIPTION, Description
+from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan, Target
 

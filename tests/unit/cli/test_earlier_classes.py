@@ -11,7 +11,7 @@ from fedward_cli.folders.bundles import WEIGHTS, write_files
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.request import Request
 from fedward_imaging.classification import exact_fit, head
-from fedward_imaging.segmentation.prediction.description import DESCRIPTION, describe
+from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.plan import Target, Training
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import write_tensors

@@ -97,7 +97,7 @@ def test_only_trainable_tensors_change_also_with_batch_normalisation(privacy, tm
 
 def test_a_linear_head_trains_privately_and_loads_from_its_bundle(tmp_path):
     from fedward_imaging.segmentation.networks import load_network
-    from fedward_imaging.segmentation.prediction.description import describe
+    from fedward_imaging.training.description import describe
 
     plan = resnet_plan(trainable=["head.*"], args={"linear": True}, differentialPrivacy={"noiseMultiplier": 1})
     first = agent.create_model(plan, tmp_path)
@@ -173,7 +173,7 @@ def test_a_mirrored_prediction_is_refused_for_labels_with_sides(tmp_path):
 
 def test_the_bundle_of_a_private_job_with_a_frozen_encoder_can_be_loaded(tmp_path):
     from fedward_imaging.segmentation.networks import load_network
-    from fedward_imaging.segmentation.prediction.description import describe
+    from fedward_imaging.training.description import describe
 
     plan = resnet_plan(trainable=["decoder.*", "head.*"], differentialPrivacy={"noiseMultiplier": 1})
     assert not load_network(describe(plan, None).plan(), agent.create_model(plan, tmp_path)).training
