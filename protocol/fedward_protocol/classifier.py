@@ -152,12 +152,13 @@ def show_target(target: Target) -> str:
     return f"{target.name}: {', '.join(others)} or {last}{' (positive)' if len(others) == 1 else ''}"
 
 
-def unused_training(model: Model, training: Training) -> set[str]:
-    """Return the fields of `training` that have no effect on this classifier, although each has a default."""
+def unused_fields(model: Model, training: Training) -> set[str]:
+    """Return the paths of the fields that have no effect on a linear head, which takes one step in a round."""
     if not architecture_of(model).is_frozen:
-        return {"loss"}
-    of_steps = {"local_epochs", "batch_size", "amp", "cpu_amp", "cache_rate", "proximal", "warmup_steps", "mirror"}
-    return {"loss", *of_steps} if training.differential_privacy else {"loss", "optimizer", *of_steps}
+        return set()
+    of_steps = {"localEpochs", "batchSize", "amp", "cpuAmp", "cacheRate", "proximal", "warmupSteps", "mirror"}
+    unused = of_steps if training.differential_privacy else {"optimizer", *of_steps}
+    return {f"training.{name}" for name in unused}
 
 
 def conflicts(model: Model, data: Data, training: Training) -> Iterator[tuple[str, str]]:

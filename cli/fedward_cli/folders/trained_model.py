@@ -18,7 +18,7 @@ from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
 from fedward_cli.records import OWN_MODELS, parse
 from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
-from fedward_protocol.plan import Plan, Target
+from fedward_protocol.plan import Plan
 
 _WEIGHTS = "models/model.safetensors"
 
@@ -106,12 +106,6 @@ def _described(weights: Path) -> EarlierModel | None:
     return EarlierModel(bundled.plan, bundled.thresholds) if bundled else None
 
 
-def targets_of(weights: Path) -> tuple[Target, ...]:
-    """Return the targets of the classifier whose delivered weights these are; none if no file beside them has them."""
-    earlier = earlier_model(weights)
-    return earlier.plan.data.targets or () if earlier else ()
-
-
 def _find(path: Path) -> TrainedModel:
     if not path.exists():
         raise InputError(f"{path}: there is no such folder; for a job on a cluster, run `fedward report JOB` first")
@@ -128,7 +122,8 @@ def _find(path: Path) -> TrainedModel:
         if not _delivered(run, bundle):
             return _open_bundle(bundle)
     plan = run.read_plan()
-    if plan.data.targets and plan.model.is_built_in and run.model.is_file():
+    task = plan.model.built_in_task
+    if task and task.needs_bundle and run.model.is_file():
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
     return TrainedModel(plan, run.model, run)
 

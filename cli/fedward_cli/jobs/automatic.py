@@ -101,7 +101,7 @@ def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str]
     spec = _fields(job.job)
     given = {class_name(target["name"]): target for target in spec.get("data", {}).get("targets", ())}
     lists = {key for key in given if not all(site.target(key) for site in found.statistics.values())}
-    if not lists:
+    if not (lists and found.targets()):  # statistics have only the targets with classes
         return job
     names = [name for name in found.targets() if class_name(name) not in lists]
     say(visible(f"cells list several findings, so each is a target: {', '.join(names)}"))

@@ -39,7 +39,7 @@ from fedward_operator.hub.planning import (
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
 from fedward_protocol.plan import Plan, Script
-from fedward_protocol.tasks import CLASSIFICATION
+from fedward_protocol.tasks import task_of_job
 
 FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
@@ -252,12 +252,13 @@ def load_job(
     if loaded.weights and not loaded.weights.is_file():
         raise InputError(f"{path}: spec.model.initial.file: there is no file {loaded.weights}")
     loaded = _inheriting(loaded)
-    has_new_targets = loaded.job.spec.data.targets and not job.spec.data.targets
-    return _renamed(loaded, CLASSIFICATION.name) if source is None and has_new_targets else loaded
+    task = loaded.job.spec.built_in_task
+    is_implied = task is task_of_job(None, has_targets=bool(job.spec.data.targets))
+    return _renamed(loaded, task.name) if source is None and task and not is_implied else loaded
 
 
 def _renamed(loaded: JobFile, name: str) -> JobFile:
-    """Name a job without a source after its task, which it may have inherited."""
+    """Name a job without a source after its task, which it may have named or inherited."""
     job = loaded.job.model_copy(update={"metadata": loaded.job.metadata.model_copy(update={"name": name})})
     documents = tuple(
         each | {"metadata": {"name": name}} if each["kind"] == "FederatedJob" else each for each in loaded.documents

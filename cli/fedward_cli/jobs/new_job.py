@@ -14,10 +14,10 @@ from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.plan import metric_name
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tasks import CLASSIFICATION
+from fedward_protocol.tasks import task_of_job
 
 DEFAULT_ROUNDS = 5
-SOURCELESS_NAME = "segmentation"
+SOURCELESS_NAME = task_of_job(None, has_targets=False).name
 
 
 def parse_sites(options: Sequence[str], flag: str = "--site") -> dict[str, Path]:
@@ -65,7 +65,7 @@ def new_job(
         if not folders:
             raise InputError("name a job file, a training program or a bundle, or the data with --site NAME=DIR")
         spec = spec or plain_spec(_data_of(next(iter(folders.values()))))
-        return [_job(CLASSIFICATION.name if spec["data"].get("targets") else SOURCELESS_NAME, spec)]
+        return [_job(task_of_job(None, has_targets=bool(spec["data"].get("targets"))).name, spec)]
     path = source.resolve()
     stem = path.parent.name if path.stem == "train" else path.stem  # else most jobs would have the same name
     name = re.sub(r"[^a-z0-9]+", "-", stem.lower()).strip("-")[:50] or "job"

@@ -49,7 +49,15 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         min_cases = max(job.policies[site].spec.privacy.min_cases, 1)
         try:
             threads = min(cores(), _MAX_THREADS)
-            surveyed = survey(folder, spec.data, seed=spec.seed, threads=threads, min_cases=min_cases, targets=targets)
+            surveyed = survey(
+                folder,
+                spec.data,
+                seed=spec.seed,
+                threads=threads,
+                min_cases=min_cases,
+                targets=targets,
+                task=spec.built_in_task,
+            )
         except RefusedError as error:
             message = error.detail or describe(error.reason)
             warning = DataWarning(code=error.reason, sites=(site,), message=message)
@@ -91,7 +99,7 @@ def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
         message = "a MONAI bundle reads the folder by itself, so the patients who have opted out are NOT left out"
         return [Notice(NoticeCode.OPT_OUT_UNKNOWN, 1, message, "Move their files out of the data set.")]
     if spec.model.script is None:
-        folder = find_folder(root, spec.data.format, spec.data.wanted_classes, any_task=False)
+        folder = find_folder(root, spec.data.format, spec.data.wanted_classes, any_task=False, task=spec.built_in_task)
         return opt_out_notices(folder, spec.data, match_opt_outs(folder, spec.data))
     # Only the program knows its cases and patients, so each file stands for one.
     paths = [path.relative_to(root).as_posix() for path in walk(root)[0]]

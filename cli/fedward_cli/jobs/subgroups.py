@@ -22,7 +22,7 @@ def subgroup_warnings(job: JobFile, plan: Plan) -> Iterator[str]:
         for column in sorted(plan.evaluation.subgroups.keys() - allowed.keys()):
             yield visible(f'{site}: there are no results by "{column}"; list it in privacy.evaluation.subgroups')
         try:
-            found = read_subgroups(job.data_folder(site), plan.data, allowed)
+            found = read_subgroups(job.data_folder(site), plan.data, allowed, plan.model.built_in_task)
         except (InputError, RefusedError):
             continue  # the run reports that it finds no cases
         yield from (visible(f"{site}: {warning}") for warning in found.warnings)

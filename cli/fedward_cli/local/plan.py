@@ -8,8 +8,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from pydantic.alias_generators import to_camel
-
 from fedward import tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import SiteData
@@ -22,22 +20,19 @@ from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
-from fedward_cli.tasks import commands_of
+from fedward_cli.tasks import unused_fields
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.hub.planning import evaluation_of
 from fedward_protocol.plan import Plan, needed_metrics
+from fedward_protocol.plan.applicability import fields_ignored_by_bundles
 from fedward_protocol.privacy.utility import can_be_estimated, filter_warning, learning_warning
 from fedward_protocol.probes import TERMINATION_LOG
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.scores.region_metrics import metric_names
 
 _FOR_CLUSTERS = ("resources", "pod_template", "ttl_seconds_after_finished", "suspend")
-_NOT_FOR_BUNDLES = {
-    "data": {"modalities", "regions", "patient_pattern", "validation_fraction", "unreadable_cases"},
-    "training": {"batch_size", "optimizer", "loss", "amp", "patch", "spacing", "cache_rate"},
-}
 
 
 def plan_document(job: JobFile) -> str:
@@ -53,11 +48,9 @@ def plan_document(job: JobFile) -> str:
         return dump_all([{"spec": spec}])
     plan = job.check_local().plan() if job.policies else job.plan()
     model = None if _missing_packages(job) else create_first_model(plan, job.path)
-    commands = commands_of(plan)
-    exclude = (
-        _NOT_FOR_BUNDLES if plan.model.bundle else {"training": commands.unused_training(plan)} if commands else None
-    )
-    shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True, exclude=exclude)
+    shown = plan.model_dump(mode="json", by_alias=True, exclude_none=True)
+    for path in fields_ignored_by_bundles(plan.sections) if plan.model.bundle else unused_fields(plan):
+        _remove(shown, path)
     for source in ("script", "bundle"):
         if source in shown["model"]:
             shown["model"][source]["files"] = sorted(shown["model"][source]["files"])
@@ -71,6 +64,16 @@ def plan_document(job: JobFile) -> str:
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
     return dump_all([document])
+
+
+def _remove(section: Any, path: str) -> None:
+    """Remove a field from a JSON document, also from each item of a list."""
+    name, _, rest = path.partition(".")
+    for item in section if isinstance(section, list) else [section]:
+        if not rest:
+            item.pop(name, None)
+        elif name in item:
+            _remove(item[name], rest)
 
 
 def caveats(job: JobFile) -> Iterator[str]:
@@ -132,9 +135,8 @@ def notes(job: JobFile) -> list[str]:
     found += file_notes(job)
     if unused := unused_gpus_warning(spec):
         found.append(unused)
-    for section, names in _NOT_FOR_BUNDLES.items() if spec.model.bundle else ():
-        ignored = sorted(map(to_camel, names & getattr(spec, section).model_fields_set))
-        found += [f"spec.{section}.{name} has no effect; the bundle's configuration decides" for name in ignored]
+    for path in fields_ignored_by_bundles(spec.sections, only_given=True) if spec.model.bundle else ():
+        found.append(f"spec.{path} has no effect; the bundle's configuration decides")
     if spec.model.script and spec.training.differential_privacy:
         found.append(
             "spec.training.differentialPrivacy configures the built-in program only; yours has to add the noise and "

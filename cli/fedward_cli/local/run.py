@@ -50,7 +50,7 @@ from fedward_cli.records import (
     read_result,
     write_record,
 )
-from fedward_cli.tasks import commands_of
+from fedward_cli.tasks import commands_for, commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
@@ -103,8 +103,8 @@ def run_local(
     """
     if wrong := logs.invalid_settings(os.environ):
         raise InputError(*wrong)
-    if baselines and job.job.spec.data.targets and job.job.spec.training.differential_privacy:
-        raise InputError("--baselines: a private classifier has none; add it to a run without differential privacy")
+    if baselines:
+        _check_baselines(job)
     check_trainer_installed(job.job.spec.model, job.code)
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()
@@ -131,6 +131,12 @@ def run_local(
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))
     finally:
         view.close()
+
+
+def _check_baselines(job: JobFile) -> None:
+    task = job.job.spec.built_in_task
+    if task and job.job.spec.training.differential_privacy and not commands_for(task).has_private_baselines:
+        raise InputError(f"--baselines: a private {task.noun} has none; add it to a run without differential privacy")
 
 
 def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:

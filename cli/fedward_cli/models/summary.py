@@ -22,7 +22,8 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
     plan = read_plan(folder)
     yield f"wrote {folder}: {receipt.job.name}, round {receipt.model.round}, SHA-256 {receipt.model.sha256}"
     yield from list(_scores(folder, plan.evaluation.metric)) or [f"{receipt.site} has no scores of this model"]
-    yield from (f"classifies by {show_target(target)}" for target in plan.data.targets or ())
+    for target in plan.data.targets or ():
+        yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"
     if CASES in receipt.files:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
     if receipt.adapts and SITE_MODEL in receipt.files:

@@ -11,7 +11,7 @@ from importlib.metadata import version
 from math import prod
 from pathlib import Path
 from statistics import fmean
-from typing import Literal
+from typing import Any, Literal
 
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.folders.run import Attempt, Folder
@@ -34,7 +34,7 @@ from fedward_cli.records.metrics import overall_metrics, overall_score
 from fedward_cli.records.pooling import Pool
 from fedward_cli.records.rounds import pooled_aucs
 from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
-from fedward_cli.tasks import TaskRecords, commands_of
+from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
@@ -73,15 +73,18 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
     noisy = pooled(each.noisy for each in history.summaries(model_round).values())
     noisy_metrics = {name: value for name, (value, _) in noisy.scores().items()}
     exact_score = overall_score(plan.evaluation.metric, by_site.values(), pooled_auc)
-    commands = commands_of(plan)
-    task = commands.describe(plan, status.thresholds) if commands else TaskRecords()
-    regions = task.segmentation.regions if task.segmentation else ()
+    task = plan.model.built_in_task
+    record = commands_for(task).describe(plan, status.thresholds) if task else None
+    task_field: dict[str, Any] = {task.name: record} if task else {}
+    regions = record.scored_regions if record else ()
+    decision_rule = record.decision_rule if record else None
+    thresholds = decision_rule.thresholds() if decision_rule else {}
     evaluations = evaluations_of(model, sites, history) if model and ending.state != "Running" else {}
-    subgroups = tuple(subgroup_scores(plan, evaluations, task.thresholds))
-    pools = [Pool(split, by_name, regions, task.classification) for split, by_name in evaluations.items()]
+    subgroups = tuple(subgroup_scores(plan, evaluations, thresholds))
+    pools = [Pool(split, by_name, regions, decision_rule) for split, by_name in evaluations.items()]
     scores = tuple(score for pool in pools for score in pool.scores())
     metrics = noisy_metrics if noisy else overall_metrics(by_site, pooled_auc)
-    if task.thresholds and scores:
+    if thresholds and scores:
         metrics = _with_delivered_accuracy(metrics, scores)
     missing = tuple(
         Problem(reason=Reason.ROUND_CLOSED, detail="the round closed by quorum without it", site=site, round=number)
@@ -114,8 +117,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
             has_initial_weights=plan.model.initial is not None,
         ),
-        segmentation=task.segmentation,
-        classification=task.classification,
+        **task_field,
         seed=plan.seed,
         attempt=attempt.number,
         software=f"fedward {version('fedward')}",

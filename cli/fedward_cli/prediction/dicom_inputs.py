@@ -23,7 +23,7 @@ from fedward_imaging.importing.rules import SeriesRule
 from fedward_imaging.importing.sources import list_sources
 from fedward_imaging.importing.studies import group_studies
 from fedward_imaging.io.formats import PICTURES, TIFF, ending_of
-from fedward_imaging.segmentation.specification import needs_volumes
+from fedward_imaging.training.dimensions import needs_volumes
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 

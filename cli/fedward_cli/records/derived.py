@@ -87,7 +87,7 @@ def of_earlier_release(result: Result) -> tuple[Score, ...]:
     Those versions counted accuracy, and the classes of a larger target beside other targets, by another rule than the
     delivered one. They estimated sensitivity and specificity from the cells, which they did not store.
     """
-    classification = result.classification
+    classification = result.decision_rule
     if classification is None:
         return with_derived(result.scores, None)
     estimated = set(classification.thresholds()) if len(classification.labels) > 1 else set()

@@ -54,7 +54,7 @@ class Pool:
         self._split = split
         self._sites = sites
         self._regions = regions
-        self._task = classification
+        self._decision_rule = classification
         self._thresholds = classification.thresholds() if classification else {}
         self._beside_other_targets = classification.classes_beside_other_targets() if classification else []
         self._classes = roc.per_class(site.summaries.histograms for site in sites.values())
@@ -66,12 +66,12 @@ class Pool:
         found = self._scores("", list(self._sites.values()))
         for name, site in self._sites.items():
             found += self._scores(name, [site])
-        return [*with_derived(found, self._task), *self._calibration_scores()]
+        return [*with_derived(found, self._decision_rule), *self._calibration_scores()]
 
     def heterogeneity(self) -> list[Heterogeneity]:
         """Return how much each class's AUC, and each mean, differs between the sites."""
         found = {(AUC, self._label(name)): heterogeneity.of_aucs(each) for name, each in self._classes.items()}
-        for name in sorted(self._reported - {AUC, ACCURACY} if self._task else self._reported):
+        for name in sorted(self._reported - {AUC, ACCURACY} if self._decision_rule else self._reported):
             parts = [part for part in self._sites.values() if name in part.metrics and part.metrics[name].count]
             moments = [part.summaries.moments.get(name, Moments()) for part in parts]
             if all(map(_is_usable, moments)):

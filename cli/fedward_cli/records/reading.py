@@ -26,4 +26,4 @@ def scores_of(result: Result) -> tuple[Score, ...]:
     if result.scores:
         return result.scores if result.has_derived_scores else of_earlier_release(result)
     sites = {site.name: SiteEvaluation(site.metrics, states_cases=site.validation_cases > 0) for site in result.sites}
-    return tuple(Pool("validation", sites, result.regions, result.classification).scores())
+    return tuple(Pool("validation", sites, result.regions, result.decision_rule).scores())

@@ -21,6 +21,7 @@ from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
+from fedward_protocol.tasks import TASKS, BuiltInTask
 
 
 class Problem(Record):
@@ -98,7 +99,35 @@ class Network(Record):
     has_initial_weights: bool = False
 
 
-class Segmentation(Record):
+class TaskRecord(Record):
+    """What `result.json` records of a built-in task. Scores and reports ask it what the model has, not what it is."""
+
+    def summary(self) -> str:
+        """Return the first sentence of the model card."""
+        raise NotImplementedError
+
+    @property
+    def scored_regions(self) -> tuple[str, ...]:
+        """The regions that have scores of their own."""
+        return ()
+
+    @property
+    def has_2d_regions(self) -> bool:
+        """Whether those are regions of 2D images."""
+        return False
+
+    @property
+    def decision_rule(self) -> Classification | None:
+        """The classes between which the model decides, and at which thresholds."""
+        return None
+
+    @property
+    def quoted_metric(self) -> str | None:
+        """The metric to quote, whichever selected the model; None for the one that did."""
+        return None
+
+
+class Segmentation(TaskRecord):
     """What the built-in task segments."""
 
     regions: tuple[str, ...]
@@ -107,6 +136,17 @@ class Segmentation(Record):
     dimensions: Literal[2, 3] = 3
     surface_tolerance: Amount = 1.0
     """The tolerance of surface Dice, in millimetres."""
+
+    def summary(self) -> str:
+        return f"A {self.dimensions}D segmentation model for: {', '.join(self.regions)}."
+
+    @property
+    def scored_regions(self) -> tuple[str, ...]:
+        return self.regions
+
+    @property
+    def has_2d_regions(self) -> bool:
+        return self.dimensions == 2
 
 
 class ClassifiedTarget(Record):
@@ -119,13 +159,24 @@ class ClassifiedTarget(Record):
     """Whether the plan states the threshold, so that this job's validation cases did not choose it."""
 
 
-class Classification(Record):
+class Classification(TaskRecord):
     """What the built-in task classifies."""
 
     targets: tuple[ClassifiedTarget, ...]
     dimensions: Literal[2, 3] = 2
     labels: dict[str, str] = {}
     """By the `label` of a score, the class as the job spells it."""
+
+    def summary(self) -> str:
+        return f"A classifier of {'2D images' if self.dimensions == 2 else 'volumes'}."
+
+    @property
+    def decision_rule(self) -> Classification:
+        return self
+
+    @property
+    def quoted_metric(self) -> str:
+        return AUC
 
     def thresholds(self) -> dict[str, float]:
         """Return the thresholds by the key of the positive class."""
@@ -151,6 +202,7 @@ class Result(Record):
     network: Network | None = None
     segmentation: Segmentation | None = None
     classification: Classification | None = None
+    """Each built-in task has a field with its name; that of the run's task is set."""
     seed: Count = 0
     attempt: AttemptNumber = 1
     fetched: bool = False
@@ -187,19 +239,34 @@ class Result(Record):
     """The overall score of the delivered model in `metric`: the mean over the validation cases, or the pooled AUC."""
 
     @property
+    def task(self) -> BuiltInTask | None:
+        """The built-in task that trained the model; None for a bundle or a script."""
+        return next((task for name, task in TASKS.items() if getattr(self, name)), None)
+
+    @property
+    def task_record(self) -> TaskRecord | None:
+        """The record of that task."""
+        return getattr(self, self.task.name) if self.task else None
+
+    @property
+    def decision_rule(self) -> Classification | None:
+        """The classes between which a built-in model decides, and at which thresholds."""
+        return self.task_record.decision_rule if self.task_record else None
+
+    @property
     def is_built_in(self) -> bool:
         """Whether a built-in task trained the model, so that `fedward predict` can apply it."""
-        return bool(self.segmentation or self.classification)
+        return self.task is not None
 
     @property
     def main_metric(self) -> str:
         """The metric to quote: a classifier's AUC, whichever metric selected it, or else that metric."""
-        return AUC if self.classification else self.metric
+        return (self.task_record and self.task_record.quoted_metric) or self.metric
 
     @property
     def regions(self) -> tuple[str, ...]:
         """What the built-in task segments."""
-        return self.segmentation.regions if self.segmentation else ()
+        return self.task_record.scored_regions if self.task_record else ()
 
     @property
     def is_brats(self) -> bool:
@@ -207,6 +274,12 @@ class Result(Record):
         if self.segmentation:
             return self.segmentation.is_brats or brats.is_brats(self.regions)
         return any("dice_et_present" in site.metrics for site in self.sites)
+
+    def label_name(self, label: str) -> str:
+        """Return the name of a score's region or class for people."""
+        if self.decision_rule:
+            return self.decision_rule.labels.get(label, label)
+        return brats.LABELS.get(label, label) if self.is_brats else label
 
     def direction_of(self, metric: str) -> int:
         """Return 1 if higher values of a metric are better, -1 if lower ones are, and 0 if that is unknown."""

@@ -17,7 +17,7 @@ _CELLS = ("true positive", "false negative", "true negative", "false positive")
 def confusion_table(split: SplitScores, result: Result) -> Table:
     """Return the matrix of a single class, or else a row for each class against the rest."""
     if matrix := split.matrices.get(("", "")):
-        targets = result.classification.targets if result.classification else ()
+        targets = result.decision_rule.targets if result.decision_rule else ()
         negative, positive = targets[0].classes[:2] if targets else ("negative", "positive")
         found, missed, cleared, mistaken = _cells(matrix)
         header = [f"{'patients' if matrix.sides[0].has_noise else 'cases'} that are", f"called {positive}"]

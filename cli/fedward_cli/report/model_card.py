@@ -6,8 +6,6 @@ import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pydantic.alias_generators import to_camel
-
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
@@ -18,7 +16,7 @@ from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.weaknesses import weaknesses
-from fedward_cli.tasks import commands_of
+from fedward_cli.tasks import unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file
 from fedward_protocol.pretrained import PRETRAINED
@@ -94,9 +92,8 @@ def read_settings(out: Path) -> dict[str, str]:
         plan = Folder(out).read_plan()
     except (OSError, InputError):
         return {}
-    commands = commands_of(plan)
-    unused = tuple(f"training.{to_camel(name)}" for name in commands.unused_training(plan)) if commands else ()
-    fields = {name: value for name, value in plan_fields(plan).items() if not name.startswith(unused)}
+    unused = tuple(f"{path}." for path in unused_fields(plan))
+    fields = {name: value for name, value in plan_fields(plan).items() if not f"{name}.".startswith(unused)}
     return {
         name: value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
         for name, value in fields.items()

@@ -30,6 +30,7 @@ from fedward_cli.report.spreadsheets import write_tables
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.weaknesses import weaknesses
+from fedward_cli.tasks import commands_for
 from fedward_protocol.files import write_file
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
@@ -50,13 +51,13 @@ def write_report(out: Path) -> Path:
     found = (metrics for metrics in (*(s.metrics for s in result.sites), *(r.metrics for r in records)))
     metric = shown_metric(result.main_metric, (name for metrics in found for name in metrics))
     board = scoreboard(result)
-    task = result.segmentation
-    is_2d = task is not None and task.dimensions == 2
+    is_2d = result.task_record is not None and result.task_record.has_2d_regions
     warnings = read_warnings(out)
     baselines = read_baselines(out)
     text = render(
         "report.html",
         result=result,
+        commands=commands_for(result.task) if result.task else None,
         trained=result.network or Network(),
         metric=metric,
         board=board,

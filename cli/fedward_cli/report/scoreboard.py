@@ -43,7 +43,7 @@ class SplitScores:
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
-        shown = reported.difference((*EXCESS, OWN_GAIN) if result.segmentation else _CALIBRATION if result.roc else ())
+        shown = reported.difference((*EXCESS, OWN_GAIN) if result.regions else _CALIBRATION if result.roc else ())
         self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
@@ -187,9 +187,7 @@ class SplitScores:
 
     def label_name(self, label: str) -> str:
         """Return the name of a region or class for people."""
-        if self._result.classification:
-            return self._result.classification.labels.get(label, label)
-        return brats.LABELS.get(label, label) if self._result.is_brats else label
+        return self._result.label_name(label)
 
 
 def scoreboard(result: Result) -> list[SplitScores]:
@@ -242,7 +240,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
     if any(score.has_noise for score in overall):
         yield "Scores and their numbers of patients have noise, which the intervals include. Each patient counts once."
     lacking = [split.split for split in board if not split.get("", ACCURACY)]
-    if result.classification and lacking and not any(score.has_noise for score in overall):
+    if result.decision_rule and lacking and not any(score.has_noise for score in overall):
         yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
     if any(score.low is None for score in overall):
         yield "A score has no interval if a site released only its mean, or its patients are under 3 or all alike."

@@ -106,7 +106,8 @@ def _unusable(cases: int) -> str:
 
 
 def _training(site: SiteResult, result: Result) -> _Group:
-    counts_patients = bool(result.classification and result.network and result.network.patient_privacy)
+    is_private = bool(result.network and result.network.patient_privacy)
+    counts_patients = is_private and result.task is not None and result.task.counts_private_patients
     count = site.training_cases or None
     return _Group(patients=count) if counts_patients else _Group(cases=count)
 

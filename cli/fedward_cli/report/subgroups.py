@@ -36,7 +36,9 @@ class SubgroupSection:
 
 def subgroup_sections(result: Result) -> Iterator[SubgroupSection]:
     """Yield a section for each split that has subgroups."""
-    main = "auc" if result.classification else "dice"
+    if result.task is None:
+        return
+    main = result.task.default_metric
     for split in SPLITS:
         scores = [each for each in result.subgroups if each.split == split]
         if not scores:
@@ -74,7 +76,7 @@ def _name(score: SubgroupScore) -> str:
 
 
 def _class(score: SubgroupScore, result: Result) -> str:
-    return result.classification.labels.get(score.label, score.label) if result.classification else ""
+    return result.label_name(score.label)
 
 
 def _size(row: _Row) -> str:

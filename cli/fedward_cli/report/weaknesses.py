@@ -24,7 +24,7 @@ _NOTABLE_SHARE = 0.25
 
 def weaknesses(board: list[SplitScores], result: Result) -> Iterator[str]:
     """Yield each weakness once, from the first split that shows it. Withheld scores show none."""
-    for check in (_unlearnt, _too_large, _too_many_pieces) if result.segmentation else (recognises_hospitals,):
+    for check in (_unlearnt, _too_large, _too_many_pieces) if result.regions else (recognises_hospitals,):
         if sentence := next(filter(None, map(check, board)), ""):
             yield sentence
 

@@ -30,7 +30,7 @@ def axis_title(name: str, result: Result) -> str:
     metric, region = split_name(name, result.regions)
     text = f"{title(metric)} of {region}" if region else title(metric)
     known = known_metric(metric)
-    if known and known.unit and result.segmentation:  # a program may use another unit
+    if known and known.unit and result.is_built_in:  # a program may use another unit
         text += f" in {known.unit}"
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
@@ -38,7 +38,7 @@ def axis_title(name: str, result: Result) -> str:
 def decisions(result: Result) -> list[str]:
     """Return a sentence for each target of a classifier: its classes, and how one of them is predicted."""
     sentences = []
-    targets = result.classification.targets if result.classification else ()
+    targets = result.decision_rule.targets if result.decision_rule else ()
     for target in targets:
         if len(target.classes) != 2:
             sentences.append(f"{target.name}: the most probable of {', '.join(target.classes)} is predicted.")

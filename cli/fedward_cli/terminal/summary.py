@@ -14,6 +14,7 @@ from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
+from fedward_cli.tasks import commands_for
 from fedward_protocol.reasons import Reason
 
 _MOST_ROWS = 16
@@ -27,7 +28,7 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
         yield result.ended_early
     for site in result.sites if result.rounds_planned == 0 else ():
         means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        if not (site.is_external or result.classification):  # whose accuracy may be from before its threshold
+        if not (site.is_external or result.decision_rule):  # whose accuracy may be from before its threshold
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     board = scoreboard(result)
     for split in board:
@@ -51,10 +52,10 @@ def _files(result: Result, folder: Path) -> Iterator[str]:
     run = Folder(folder)
     if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
         yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
-    if result.classification:
+    if result.task and result.task.needs_bundle:
         yield f"bundle: {run.bundle}, the whole model to pass on"
-    if result.is_built_in:
-        out = "labels" if result.segmentation else "results"
+    if result.task:
+        out = commands_for(result.task).prediction_folder
         yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"
 
 

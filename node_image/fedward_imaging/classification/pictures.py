@@ -8,11 +8,11 @@ from numpy.typing import NDArray
 from torch.nn import functional
 
 from fedward_imaging.datasets.voxels.scans import Images, Scan
+from fedward_imaging.training.dimensions import check_dimensions
 from fedward_imaging.training.plausibility import lacks_eight_bits
-from fedward_protocol.classifier import COLOURS, architecture_of, has_volumes
+from fedward_protocol.classifier import COLOURS, architecture_of
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
-from fedward_protocol.reasons import Reason, RefusedError
 
 _BRIGHTNESS = 0.449
 _CONTRAST = 0.226
@@ -34,7 +34,7 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
     Raises:
         RefusedError: CASE_UNREADABLE if the scan is a volume and the model is for 2D images, or the other way round.
     """
-    _check_dimensions(image.shape[1:], plan)
+    check_dimensions(image.shape[1:], plan)
     width, height, *most_slices = plan.training.patch
     if most_slices:
         stack = np.moveaxis(image, 1 + architecture_of(plan.model).slice_axis, 1)
@@ -67,16 +67,6 @@ def in_colour(pictures: torch.Tensor) -> torch.Tensor:
         filling = group.mean(dim=1, keepdim=True).expand(-1, COLOURS - group.shape[1], -1, -1)
         groups.append(torch.cat([group, filling], dim=1))
     return torch.stack(groups, dim=1)
-
-
-def _check_dimensions(shape: tuple[int, ...], plan: Plan) -> None:
-    is_volume = shape[2] > 1
-    if is_volume and not has_volumes(plan.training):
-        detail = "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch"
-        raise RefusedError(Reason.CASE_UNREADABLE, detail)
-    if not is_volume and has_volumes(plan.training):
-        detail = "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch"
-        raise RefusedError(Reason.CASE_UNREADABLE, detail)
 
 
 def _chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:

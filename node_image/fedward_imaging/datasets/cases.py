@@ -144,6 +144,7 @@ class Folder:
         named_by: for each label that dataset.json does not declare, the cases with a mask or segment of that name.
         declares_order: dataset.json gives the painting order.
         targets: what is classified; none if the cases are to be segmented.
+        has_classes: whether the values of the targets are classes. Statistics count no other values.
         declared_targets: those that dataset.json lists.
         table: its table of labels, if that was read; the first, if there are several.
         tables: all that were read.
@@ -170,6 +171,7 @@ class Folder:
     named_by: Mapping[str, frozenset[str]] = field(default_factory=dict)
     declares_order: bool = False
     targets: tuple[str, ...] = ()
+    has_classes: bool = False
     declared_targets: tuple[str, ...] = ()
     table: Path | None = None
     tables: tuple[Table, ...] = ()
@@ -178,6 +180,11 @@ class Folder:
     sources: Mapping[str, str] = field(default_factory=dict)
     columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unused: Mapping[Path, Unused] = field(default_factory=dict)
+
+    @property
+    def has_masks(self) -> bool:
+        """Whether the labels are masks, and not the values of targets."""
+        return not self.targets
 
     def with_source(self, topic: str, source: str) -> Folder:
         """Return the folder with the source of its "classes", "patients" or "split"."""

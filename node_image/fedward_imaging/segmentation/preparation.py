@@ -13,9 +13,8 @@ from numpy.typing import NDArray
 
 from fedward_imaging.boxes import Box, bounding_box, whole
 from fedward_imaging.segmentation.preprocessing import preprocessing
-from fedward_imaging.segmentation.specification import needs_volumes
+from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.plan import Plan
-from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +60,7 @@ def prepare(
         RefusedError: CASE_UNREADABLE if the scan is a volume and the network 2D, or the other way round.
     """
     shape = image.shape[1:]
-    _check_dimensions(shape, plan)
+    check_dimensions(shape, plan)
     foreground = image.any(axis=0)
     position = torch.from_numpy(np.array(affine, np.float64))
     # Copied, because MONAI normalises in place.
@@ -86,13 +85,3 @@ def prepare(
         spacing=data["image"].pixdim.tolist(),
         origin=origin,
     )
-
-
-def _check_dimensions(shape: tuple[int, ...], plan: Plan) -> None:
-    patch = plan.training.patch
-    if len(patch) == 2 and shape[2] > 1:
-        detail = "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch"
-        raise RefusedError(Reason.CASE_UNREADABLE, detail)
-    if needs_volumes(plan) and shape[2] == 1:
-        detail = "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch"
-        raise RefusedError(Reason.CASE_UNREADABLE, detail)

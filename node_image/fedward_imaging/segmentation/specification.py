@@ -31,11 +31,6 @@ def slice_axis(plan: Plan) -> int | None:
     return (plan.model.network or Network()).slice_axis(len(plan.training.patch))
 
 
-def needs_volumes(plan: Plan) -> bool:
-    """Return whether the model cannot be applied to a 2D image."""
-    return volume_patch(plan)[2] > 1 or slice_axis(plan) is not None
-
-
 def has_slice_network(plan: Plan) -> bool:
     """Return whether the network is a 2D U-Net on an encoder that can be pretrained."""
     return (plan.model.network or Network()).name in SLICE_NETWORKS

@@ -39,7 +39,7 @@ def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str],
     if not cases:
         return []
     notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
-    if not folder.targets:
+    if folder.has_masks:
         notices += _labels(folder, targets, cases)
         notices += _coverage(cases)
         notices += _spacing(cases)

@@ -15,11 +15,12 @@ from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.discovery.account import Account, account_of
 from fedward_imaging.datasets.discovery.brats import RELEASES
-from fedward_imaging.datasets.discovery.classified import find_any, find_classified
-from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, find_cases, walk, wanted_channels
+from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, walk, wanted_channels
 from fedward_imaging.datasets.names import missing_channels
 from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.splits.notices import Notice, notices_of
+from fedward_imaging.datasets.tasks import find_labelled
 from fedward_imaging.datasets.voxels.checks import with_common_dimensions
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
@@ -44,6 +45,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tasks import BuiltInTask
 
 _QUANTILES = 200_000
 """Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""
@@ -98,6 +100,7 @@ def survey(
     threads: int = 1,
     min_cases: int = 0,
     targets: Wanted | None = None,
+    task: BuiltInTask | None = None,
     any_task: bool = False,
     progress: Callable[[int], None] | None = None,
 ) -> Survey:
@@ -112,7 +115,8 @@ def survey(
         seed: of the split.
         threads: number of cases read at a time; the result does not depend on it.
         min_cases: no value in the statistics is taken over fewer patients; 0 if they stay at the site.
-        targets: survey for the classification of these, and not for segmentation.
+        targets: the columns to predict.
+        task: reads the labels; by default the one that a job with these targets has.
         any_task: without `targets`, survey a folder that has no masks for classification, and also count the classes
             of one that has.
         progress: called with the number of all cases after each one that was measured.
@@ -127,7 +131,7 @@ def survey(
         read_opt_outs(root)  # refuses a list that cannot be read, as the trainer does
         problems = problems_of([], unopened)
         return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
-    folder = find_folder(root, layout, targets, any_task=any_task)
+    folder = find_folder(root, layout, targets, any_task=any_task, task=task)
     channels = _channels(folder, data)
     labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
@@ -156,9 +160,9 @@ def survey(
     notices += [each for each in implausible(folder, channels, labels, cases) if not _is_repeated(each, notices)]
     counted = shareable_targets(folder) if min_cases and not targets else folder.targets
     named = without_rare_findings(folder, counted, members, min_cases)
-    counted = tuple(name for name in counted if name in named or name in (targets or ()))
+    counted = tuple(name for name in counted if folder.has_classes and (name in named or name in (targets or ())))
     notices += class_notices(counted, members, min_cases)
-    if any_task and not folder.targets and (classified := _classes_beside(root, layout)):
+    if any_task and folder.has_masks and (classified := _classes_beside(root, layout)):
         counted, members = classes_beside_masks(classified, members, min_cases)
         folder = _with_table_of(folder, classified)
     try:
@@ -189,11 +193,11 @@ def survey(
     )
 
 
-def find_folder(root: Path, layout: str, targets: Wanted | None, *, any_task: bool) -> Folder:
+def find_folder(
+    root: Path, layout: str, targets: Wanted | None, *, any_task: bool, task: BuiltInTask | None = None
+) -> Folder:
     """Find the cases that `survey` reads."""
-    if targets:
-        return find_classified(root, targets, layout)
-    return find_any(root, layout) if any_task else find_cases(root, layout)
+    return find_any(root, layout) if any_task and not targets else find_labelled(root, targets, layout, task)
 
 
 def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:

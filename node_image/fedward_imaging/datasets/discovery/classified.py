@@ -58,7 +58,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
     description = find_description(root, files)
     wanted = targets or dict.fromkeys(description.targets, ())
     candidates = find_tables(root, files, description, list(wanted))
-    folder, extras = _find_scans(root, description, files, layout, candidates.tables)
+    folder, extras = find_scans_without_masks(root, description, files, layout, candidates.tables)
     scans = folder.cases
     if reading := from_tables(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
         wanted = reading.wanted
@@ -76,6 +76,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         unopened=unopened,
         notices=folder.notices + notices,
         targets=tuple(wanted),
+        has_classes=True,
         declared_targets=description.targets,
     )
     return with_unread_lists(folder, files)
@@ -149,7 +150,7 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
     return None if classified == drawn and have_sizes_of_scans(pairs) else folder
 
 
-def _find_scans(
+def find_scans_without_masks(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, list[Case]]:
     """Return the scans of the folder's layout, and further ones that count only if a table names them."""

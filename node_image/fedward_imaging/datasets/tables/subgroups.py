@@ -7,8 +7,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_imaging.datasets.description import Description, find_description
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.splits.patients import case_patients
@@ -17,10 +15,12 @@ from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table, TableError
 from fedward_imaging.datasets.tables.table_search import readable_tables, table_side
+from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tasks import BuiltInTask
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,18 +36,21 @@ class Subgroups:
     warnings: Sequence[str]
 
 
-def read_subgroups(root: Path, data: Data, wanted: Mapping[str, Sequence[str]]) -> Subgroups:
+def read_subgroups(
+    root: Path, data: Data, wanted: Mapping[str, Sequence[str]], task: BuiltInTask | None = None
+) -> Subgroups:
     """Find the groups of a data set's cases. A faulty table costs its columns, and not the training.
 
     Args:
         root: the data set's folder.
         data: the job's section.
         wanted: the job's groups, by column.
+        task: the job's; by default the one that its data imply.
 
     Raises:
         RefusedError: the data set itself cannot be used.
     """
-    folder = find_classified(root, data.wanted_classes, data.format) if data.targets else find_cases(root, data.format)
+    folder = find_labelled(root, data.wanted_classes, data.format, task)
     pairs = zip(folder.cases, case_patients(folder, data), strict=True)
     used = [(case, patient) for case, patient in pairs if case.images and not folder.is_unclassified(case)]
     index = RowIndex(root, [replace(case, patient=patient, side=None, classes={}) for case, patient in used])

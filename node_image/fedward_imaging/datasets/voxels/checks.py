@@ -39,7 +39,7 @@ def check(
 
     with ThreadPoolExecutor(threads) as readers:
         found = list(readers.map(check_case, folder.cases))
-    if folder.targets:
+    if not folder.has_masks:
         return _mark_copies(found)
     known = frozenset({0}).union(*folder.labels.values())
     doubt = _doubt(folder, known, [each.values for each in found if each.values is not None])
@@ -65,7 +65,7 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
 def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
     values = None
     try:
-        if folder.targets:
+        if not folder.has_masks:
             values = frozenset[int]()
             scan = read_case(folder, case, channels)
             label_digest = _digest_of_classes(case)

@@ -64,7 +64,7 @@ def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
     Raises:
         RefusedError: LABEL_MISSING, LABEL_CONVENTION, MODALITY_MISSING, CASE_UNREADABLE, AFFINE_MISMATCH.
     """
-    if folder.targets:
+    if not folder.has_masks:
         images = read_images(case, channels)
         labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
         return Scan(images.image, labels, images.affine, findings=images.findings, is_turned=images.is_turned)

@@ -17,9 +17,10 @@ from fedward_imaging.datasets.splits.notices import FINDINGS
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
-from fedward_imaging.segmentation.specification import check_settings, needs_volumes
+from fedward_imaging.segmentation.specification import check_settings
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
+from fedward_imaging.training.dimensions import unsuitable_kind
 from fedward_imaging.training.plausibility import unlike_training
 from fedward_protocol.plan import LabelValue, Plan
 
@@ -129,9 +130,10 @@ class Predictor:
 
     def _check_size(self, shape: Sequence[int], spacing: NDArray[np.float64]) -> None:
         training = self._plan.training
-        if shape[2] > 1 and len(training.patch) == 2:
+        kind = unsuitable_kind(shape, self._plan)
+        if kind == "volume":
             raise UnsuitableScanError("it is a 3D volume, but the model is for 2D images; save each slice as a file")
-        if shape[2] == 1 and needs_volumes(self._plan):
+        if kind == "2D image":
             raise UnsuitableScanError("it is a 2D image, but the model is for 3D volumes; give the whole volume")
         extent = spacing * shape[: len(spacing)]
         if training.spacing and np.prod(extent / training.spacing) > _MOST_VOXELS:

@@ -20,7 +20,7 @@ class CaseGroups:
         self._of_cases: Mapping[str, Mapping[str, str]] = {}
         # Only a baseline has several folders.
         if plan.evaluation.subgroups and job.site in plan.test_sites and len(job.folders) == 1:
-            found = read_subgroups(job.folders[0], plan.data, plan.evaluation.subgroups)
+            found = read_subgroups(job.folders[0], plan.data, plan.evaluation.subgroups, plan.model.built_in_task)
             self._of_cases = found.of_cases
             for warning in found.warnings:
                 _log.warning("%s", warning)

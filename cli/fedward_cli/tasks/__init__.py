@@ -1,0 +1,33 @@
+"""What the commands do differently for each built-in task."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from fedward_cli.tasks import classification, segmentation
+from fedward_cli.tasks.row import TaskCommands
+from fedward_protocol.plan import Plan
+from fedward_protocol.plan.applicability import fields_of_other_tasks
+from fedward_protocol.tasks import BuiltInTask, TaskName
+
+_ROWS: Mapping[TaskName, TaskCommands] = {
+    "segmentation": segmentation.COMMANDS,
+    "classification": classification.COMMANDS,
+}
+
+
+def commands_for(task: BuiltInTask) -> TaskCommands:
+    """Return a task's row."""
+    return _ROWS[task.name]
+
+
+def commands_of(plan: Plan) -> TaskCommands | None:
+    """Return the row of a plan's task; None for a bundle or a script."""
+    task = plan.model.built_in_task
+    return commands_for(task) if task else None
+
+
+def unused_fields(plan: Plan) -> set[str]:
+    """Return the paths of the fields that a plan's built-in task ignores, and that are therefore not shown."""
+    task = plan.model.built_in_task
+    return fields_of_other_tasks(task, plan.sections) | commands_for(task).unused_fields(plan) if task else set()

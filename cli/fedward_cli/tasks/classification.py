@@ -1,0 +1,73 @@
+"""What the commands do for a classifier."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from fedward_cli.records import Classification, ClassifiedTarget
+from fedward_cli.tasks.row import TaskCommands, Thresholds
+from fedward_protocol import classifier
+from fedward_protocol.plan import Plan
+
+if TYPE_CHECKING:
+    from fedward_cli.folders.run import Folder
+
+
+def _settings(plan: Plan) -> str:
+    blocks = classifier.architecture_of(plan.model).trained_blocks
+    method = f"last {blocks} blocks fine-tuned" if blocks else "frozen, with a linear head"
+    return f"{method}; {'; '.join(map(classifier.show_target, plan.data.targets or ()))}"
+
+
+def _classes(plan: Plan, listed: Callable[[list[str]], str]) -> str:
+    return f"Classes: {listed([classifier.show_target(target) for target in plan.data.targets or ()])}"
+
+
+def _cautions(plan: Plan) -> list[str]:
+    if not classifier.has_exact_head(plan):
+        return []
+    return [
+        "A linear head's updates show the mean image features of each class, and in a small study "
+        "who trained and with which class, to anyone who has their image. Secure aggregation and minCases do not "
+        "prevent this; only training.differentialPrivacy bounds it."
+    ]
+
+
+def _describe(plan: Plan, thresholds: Thresholds) -> Classification:
+    targets = plan.data.targets or ()
+    classes = classifier.classes_of(plan.data)
+    scored = classifier.scored_classes(targets)
+    by_target = classifier.thresholds_by_target(plan.data, thresholds)
+    prefixes = [f"{target.name}: " if len(targets) > 1 else "" for target in targets]
+    return Classification(
+        targets=tuple(
+            ClassifiedTarget(
+                name=target.name,
+                classes=classes[number],
+                threshold=by_target.get(number),
+                is_threshold_given=target.threshold is not None,
+            )
+            for number, target in enumerate(targets)
+        ),
+        dimensions=3 if classifier.has_volumes(plan.training) else 2,
+        labels={each.key: prefixes[each.target] + classes[each.target][each.position] for each in scored},
+    )
+
+
+def _write_bundle(folder: Folder, plan: Plan, thresholds: Thresholds) -> None:
+    from fedward_cli.folders.bundles import write_classifier_bundle
+
+    write_classifier_bundle(folder, plan, thresholds)
+
+
+COMMANDS = TaskCommands(
+    settings=_settings,
+    labels=_classes,
+    describe=_describe,
+    write_bundle=_write_bundle,
+    prediction="a row of predictions.csv",
+    cautions=_cautions,
+    unused_fields=lambda plan: classifier.unused_fields(plan.model, plan.training),
+    has_private_baselines=False,
+)

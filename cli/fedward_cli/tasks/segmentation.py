@@ -1,0 +1,58 @@
+"""What the commands do for a segmentation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fedward_cli.records import Segmentation
+from fedward_cli.tasks.row import TaskCommands, Thresholds
+from fedward_protocol.plan import Plan
+from fedward_protocol.scores.brats import is_brats
+
+if TYPE_CHECKING:
+    from fedward_cli.folders.run import Folder
+
+
+def _settings(plan: Plan) -> str:
+    return f"patch {' × '.join(map(str, plan.training.patch))}, batch {plan.training.batch_size}"
+
+
+def _outlines(plan: Plan, listed: Callable[[list[str]], str]) -> str:
+    return f"Outlines: {listed(list(plan.data.regions or ['tumour']))}"
+
+
+def _note_label_values(out: Path, plan: Plan, folders: Iterable[Path]) -> None:
+    from fedward_cli.folders.label_values import write_label_values
+
+    write_label_values(out, plan.data, folders)
+
+
+def _describe(plan: Plan, _: Thresholds) -> Segmentation:
+    from fedward_imaging.datasets.discovery.layouts import region_names
+
+    return Segmentation(
+        regions=region_names(plan.data),
+        is_brats=is_brats(region_names(plan.data)),
+        dimensions=2 if len(plan.training.patch) == 2 else 3,
+        surface_tolerance=plan.evaluation.surface_tolerance or 1.0,
+    )
+
+
+def _write_bundle(folder: Folder, plan: Plan, _: Thresholds) -> None:
+    from fedward_cli.folders.bundles import write_monai_bundle
+
+    write_monai_bundle(folder, plan)
+
+
+COMMANDS = TaskCommands(
+    settings=_settings,
+    labels=_outlines,
+    describe=_describe,
+    write_bundle=_write_bundle,
+    prediction="a label map",
+    prediction_folder="labels",
+    note_data=_note_label_values,
+    has_examples=True,
+)

@@ -1,0 +1,33 @@
+"""How each built-in task finds the cases of a data set, and their labels."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Folder
+from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.tasks import BuiltInTask, TaskName, task_of_job
+
+_READERS: Mapping[TaskName, Callable[[Path, Wanted | None, str], Folder]] = {
+    "segmentation": lambda root, _, layout: find_cases(root, layout),
+    "classification": find_classified,
+}
+
+
+def find_labelled(root: Path, targets: Wanted | None, layout: str, task: BuiltInTask | None = None) -> Folder:
+    """Find the cases of a task, without reading an image.
+
+    Args:
+        root: the data set's folder.
+        targets: the job's, each with its classes as far as it lists them.
+        layout: `data.format`.
+        task: by default the one that a job with these targets has.
+
+    Raises:
+        RefusedError: the folder has no cases for the task, or its description or tables cannot be followed.
+    """
+    task = task or task_of_job(None, has_targets=bool(targets))
+    return _READERS[task.name](root, targets, layout)

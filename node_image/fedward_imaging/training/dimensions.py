@@ -1,0 +1,39 @@
+"""Whether a model can be applied to a scan that is a 2D image, or a volume."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Literal
+
+from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan.model import DINOV2
+from fedward_protocol.reasons import Reason, RefusedError
+
+Kind = Literal["2D image", "volume"]
+
+_REFUSALS: dict[Kind, str] = {
+    "volume": "a scan is a volume, but the model is for 2D images; volumes need three numbers in training.patch",
+    "2D image": "a scan is a 2D image, but the model is for volumes; 2D images need two numbers in training.patch",
+}
+
+
+def needs_volumes(plan: Plan) -> bool:
+    """Return whether the model cannot be applied to a 2D image: its patch is thick, or it cuts scans into slices."""
+    patch = plan.training.patch
+    network = plan.model.network or Network()
+    if network.slice_axis(len(patch)) is not None:
+        return True
+    return len(patch) == 3 and (patch[2] > 1 or network.name == DINOV2)
+
+
+def unsuitable_kind(shape: Sequence[int], plan: Plan) -> Kind | None:
+    """Return what a scan with three axes is, if the model is for the other kind."""
+    if shape[2] > 1:
+        return "volume" if len(plan.training.patch) == 2 else None
+    return "2D image" if needs_volumes(plan) else None
+
+
+def check_dimensions(shape: Sequence[int], plan: Plan) -> None:
+    """Raise CASE_UNREADABLE if a scan is of the other kind than the model."""
+    if kind := unsuitable_kind(shape, plan):
+        raise RefusedError(Reason.CASE_UNREADABLE, _REFUSALS[kind])
