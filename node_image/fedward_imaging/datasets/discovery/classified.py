@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -30,7 +30,8 @@ from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.datasets.tables.other_tables import with_other_tables, with_unread_lists
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
-from fedward_imaging.datasets.tables.table_search import find_tables, has_table
+from fedward_imaging.datasets.tables.table_reading import Reading
+from fedward_imaging.datasets.tables.table_search import Candidates, find_tables, has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -38,6 +39,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 TABLE_FORMAT = "table"
 FOLDERS_FORMAT = "folders"
+
+TableReader = Callable[[Candidates, RowIndex, Folder, Wanted, Description], Reading | None]
 
 _FEWEST_IN_UNASKED_FOLDER = 5
 """On average. Smaller folders are rather patients than classes."""
@@ -54,13 +57,31 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
     Raises:
         RefusedError: as `find_cases`, or LABEL_MISSING or LABEL_CONVENTION if no case has a class of the job.
     """
+    return find_with_targets(root, targets, layout, from_tables, has_classes=True)
+
+
+def find_with_targets(
+    root: Path, targets: Wanted | None, layout: str, read: TableReader, *, has_classes: bool
+) -> Folder:
+    """Find a folder's scans with their patients, their sides and, in `Case.classes`, the values of their targets.
+
+    Args:
+        root: the data set's folder.
+        targets: by default those that dataset.json declares.
+        layout: `data.format`.
+        read: returns what the tables say, or None if the names of folders give the values.
+        has_classes: whether the values are classes, which are then spelt as the job spells them.
+
+    Raises:
+        RefusedError: as `find_classified`.
+    """
     files, unopened = walk(root)
     description = find_description(root, files)
     wanted = targets or dict.fromkeys(description.targets, ())
     candidates = find_tables(root, files, description, list(wanted))
-    folder, extras = find_scans_without_masks(root, description, files, layout, candidates.tables)
+    folder, extras = _find_scans(root, description, files, layout, candidates.tables)
     scans = folder.cases
-    if reading := from_tables(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
+    if reading := read(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
         wanted = reading.wanted
         cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
         folder = replace(reading.record_in(folder), format=TABLE_FORMAT, is_table_chosen=candidates.are_chosen)
@@ -69,14 +90,14 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
         wanted = wanted or {FOLDER_TARGET: ()}
         folder = replace(from_folders(folder, wanted, description), format=FOLDERS_FORMAT)
     folder = with_other_tables(folder, candidates, wanted, description)
-    cases, notices = _with_wanted_classes(folder.cases, wanted)
+    cases, notices = _with_wanted_classes(folder.cases, wanted) if has_classes else (list(folder.cases), ())
     folder = replace(
         folder,
         cases=tuple(sorted(with_common_patients(with_open_validation(cases), scans), key=lambda case: case.name)),
         unopened=unopened,
         notices=folder.notices + notices,
         targets=tuple(wanted),
-        has_classes=True,
+        has_classes=has_classes,
         declared_targets=description.targets,
     )
     return with_unread_lists(folder, files)
@@ -150,7 +171,7 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
     return None if classified == drawn and have_sizes_of_scans(pairs) else folder
 
 
-def find_scans_without_masks(
+def _find_scans(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
 ) -> tuple[Folder, list[Case]]:
     """Return the scans of the folder's layout, and further ones that count only if a table names them."""
