@@ -7,6 +7,7 @@ intermediate values are computed again for its gradient.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -47,6 +48,24 @@ def compute_loss(
     # A crop is then a whole case. Over the batch, large lesions would outweigh a small one that is missed.
     crops = zip(torch.split(logits, 1), torch.split(regions, 1), strict=True)
     return (loss + torch.stack([_batch_loss(*crop, training, block_logits) for crop in crops]).mean()) / 2
+
+
+def supervised_loss(stages: Sequence[torch.Tensor], regions: torch.Tensor, training: Training) -> torch.Tensor:
+    """Return the weighted mean of the losses of a decoder's stages, each of which counts half as much as the one above.
+
+    This is the deep supervision of nnU-Net (Isensee et al., 2021). The finest stage comes first.
+    """
+    if len(stages) == 1:
+        return compute_loss(stages[0], regions, training)
+    weights = [0.5**depth for depth in range(len(stages))]
+    losses = [compute_loss(logits, _thinned(regions, logits.shape[2:]), training) for logits in stages]
+    return torch.stack([weight * loss for weight, loss in zip(weights, losses, strict=True)]).sum() / sum(weights)
+
+
+def _thinned(regions: torch.Tensor, shape: Sequence[int]) -> torch.Tensor:
+    """Return the voxel in the middle of each block that a coarser stage has one logit for."""
+    steps = [fine // coarse for fine, coarse in zip(regions.shape[2:], shape, strict=True)]
+    return regions[:, :, *(slice(step // 2, None, step) for step in steps)]
 
 
 def _batch_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training, block_logits: int) -> torch.Tensor:

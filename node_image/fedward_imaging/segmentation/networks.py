@@ -116,6 +116,18 @@ def forward(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch
     return logits
 
 
+def supervised_logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> list[torch.Tensor]:
+    """Return the logits of `forward`, and with deep supervision those of each lower stage, at its own resolution.
+
+    DynUNet's own forward pass would enlarge them all, which multiplies the memory of the loss.
+    """
+    if not (isinstance(network, nets.DynUNet) and network.deep_supervision):
+        return [forward(network, images, plan)]
+    is_flat = len(plan.training.patch) == 2
+    finest = network.output_block(network.skip_layers(images[..., 0] if is_flat else images))
+    return [logits[..., None] if is_flat else logits for logits in (finest, *network.heads)]
+
+
 def check_network(plan: Plan) -> None:
     """Check that the network can be trained on `training.patch`, without computing anything.
 
@@ -146,6 +158,8 @@ def _try_patch(plan: Plan, patch: Sequence[int]) -> str | None:
     training = plan.training.model_copy(update={"patch": tuple(patch)})
     network = build_network(plan.model_copy(update={"training": training})).to("meta")
     wanted = (training.batch_size, len(output_names(plan)), *patch)
+    if isinstance(network, nets.DynUNet):
+        network.deep_supervision = False  # see `supervised_logits`
     try:
         output = network(torch.empty(training.batch_size, len(plan.data.modalities), *patch, device="meta"))
     except NotImplementedError:

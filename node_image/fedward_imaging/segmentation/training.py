@@ -19,8 +19,8 @@ from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.loading import load_batches, worker_count
-from fedward_imaging.segmentation.losses import compute_loss
-from fedward_imaging.segmentation.networks import forward
+from fedward_imaging.segmentation.losses import supervised_loss
+from fedward_imaging.segmentation.networks import supervised_logits
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
 from fedward_imaging.training.checkpoint import Checkpoint
@@ -92,8 +92,8 @@ def try_step(network: torch.nn.Module, plan: Plan) -> None:
     regions = torch.zeros((size, len(region_names(plan.data)), *volume_patch(plan)), dtype=torch.uint8, device=device)
     start_training(network, plan.model)
     with Precision.of(network, plan.training).autocast():
-        logits = forward(network, images, plan)
-    compute_loss(logits, regions, plan.training).backward()  # type: ignore[no-untyped-call]
+        stages = supervised_logits(network, images, plan)
+    supervised_loss(stages, regions, plan.training).backward()  # type: ignore[no-untyped-call]
     network.zero_grad(set_to_none=True)
 
 
@@ -141,9 +141,9 @@ def _train(
         images = torch.stack([crop.image for crop in crops])
         regions = torch.stack([crop.regions() for crop in crops])
         with precision.autocast():
-            logits = forward(network, images, plan)
+            stages = supervised_logits(network, images, plan)
         proximal: torch.Tensor | float = task.proximal_term(network)
-        return compute_loss(logits, regions, plan.training) + proximal
+        return supervised_loss(stages, regions, plan.training) + proximal
 
     start_training(network, plan.model)
     if _has_fixed_statistics(plan, task):
