@@ -24,12 +24,12 @@ from bench.accuracy import cpu_seconds, files_of
 from bench.data_sets import DATA_SETS, Sites
 from bench.hospitals import DATA, Arm, Scores, is_among, mean, result_of, score, test_folders
 from fedward_imaging.datasets.dataset import divide
-from fedward_imaging.datasets.layouts import find_cases
+from fedward_imaging.datasets.discovery.layouts import find_cases
 
 NNUNET = "nnunet"
 FULL = "full"
-SHORT = "full-third"
-"""With a third of the steps."""
+SHORT = "half"
+"""`full` with half of the steps."""
 ROUNDS = 30
 
 
@@ -80,7 +80,7 @@ def rows(source: str = "", out: str = "out/nnunet", sets: str = "*", arms: str =
 
 def compare(name: str, contest: Contest, sites: Sites, folder: Path, arms: str) -> Iterator[Row]:
     results = {NNUNET: result_of_nnunet(contest, sites, folder)} if is_among(NNUNET, arms) else {}
-    for arm, steps in {FULL: contest.steps, SHORT: contest.steps // 3}.items():
+    for arm, steps in {FULL: contest.steps, SHORT: contest.steps // 2}.items():
         if is_among(arm, arms):
             results[arm] = result_of(arm, Arm(sites, settings_of(contest, steps, sites)), folder, sites)
     for arm, result in results.items():
@@ -101,11 +101,10 @@ def interval_of_difference(ours: Scores, theirs: Scores) -> tuple[float, float]:
 
 def settings_of(contest: Contest, steps: int, sites: Sites) -> dict[str, Any]:
     """Return what shortens a `full` job; the rules choose everything else."""
-    local_steps, rest = divmod(steps, ROUNDS * len(sites))
     return contest.network | {
         "model.auto.effort": "full",
         "rounds.count": ROUNDS,
-        "training.localSteps": local_steps,
+        "training.localSteps": steps // (ROUNDS * len(sites)),
         "training.batchSize": contest.batch_size,
     }
 

@@ -12,6 +12,8 @@ _QUICK = {"probability": 0.2, "rotation": 0.0, "scaling": 0.0, "gamma": 0.0, "no
 _SLICES = {"probability": 0.7, "rotation": 20.0, "scaling": 0.25, "translation": 0.1, "gamma": 0.3, "intensity": 0.2}
 _PARTS = {"probability": 0.3, "rotation": 15.0, "scaling": 0.15, "gamma": 0.3, "noise": 0.0, "intensity": 0.1}
 _FULL = {"probability": 0.2, "rotation": 30.0, "scaling": 0.3, "gamma": 0.3, "noise": 0.1, "intensity": 0.1}
+_OTHER_SCANNERS = {"noise": 0.1, "blur": 1.0}
+"""A long training has the time to learn from noisier and softer scans too, as nnU-Net's does."""
 
 
 def _trains_on_parts(draft: Draft, geometry: Geometry | None) -> bool:
@@ -59,6 +61,8 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     else:
         settings = _FULL
         reason = "a long training overfits without varied geometry and intensities"
+    if not (draft.is_quick or draft.is_private or draft.has_sites_of_0_3):
+        settings = settings | _OTHER_SCANNERS
     draft.choose("training.augmentation", settings, reason)
     for name, value in settings.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{name}", value, reason)

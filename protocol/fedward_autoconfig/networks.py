@@ -11,6 +11,8 @@ from fedward_autoconfig.topology import Size, Topology, plan_kernels, plan_strid
 from fedward_protocol.plan import Network
 from fedward_protocol.plan.model import SLICE_NETWORKS
 
+FULL_FILTERS = 32
+"""Of a DynUNet's first stage at full effort."""
 _FEWEST_STAGES = 3
 """DynUNet refuses fewer."""
 _MOST_STAGES = 16
@@ -105,17 +107,28 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         reason += "; narrow, because every parameter receives noise"
     if draft.has_sites_of_0_2 and draft.is_quick:
         reason += "; no pretrained network is considered, because a site or the job's image may have version 0.2"
-    args = {
+    args: dict[str, Any] = {
         "filters": topology.filters,
         "kernel_size": topology.kernels,
         "strides": topology.strides,
         "upsample_kernel_size": topology.strides[1:],
     }
-    # Instance normalisation and no deep supervision are DynUNet's defaults.
+    if heads := _further_heads(draft, len(topology.strides)):
+        args |= {"deep_supervision": True, "deep_supr_num": heads}
+        reason += "; the decoder's lower stages have losses of their own"
+    # Instance normalisation is DynUNet's default.
     draft.choose("model.network", {"name": "DynUNet", "args": args}, reason)
     for name, value in args.items():
         draft.choose(f"model.network.args.{name}", value, reason)
     return topology
+
+
+def _further_heads(draft: Draft, stages: int) -> int:
+    """Return how many lower stages of the decoder get a loss of their own: as in nnU-Net, all but the coarsest."""
+    # The heads would receive noise too, and other weights do not have them.
+    if draft.is_quick or draft.has_sites_of_0_3 or draft.has_noise or draft.get("model.initial") is not None:
+        return 0
+    return 0 if draft.get("model.network.args.deep_supervision") is False else stages - _FEWEST_STAGES
 
 
 def _name(draft: Draft) -> str:
@@ -129,7 +142,7 @@ def _width(draft: Draft, dimensions: int) -> tuple[int, int]:
         return 8, 64
     if draft.is_private:
         return 16, 128
-    return 32, 320 if dimensions == 3 else 512
+    return FULL_FILTERS, 320 if dimensions == 3 else 512
 
 
 def _filters(name: str, args: Mapping[str, Any]) -> list[int]:

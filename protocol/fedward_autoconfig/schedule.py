@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
+from fedward_autoconfig.networks import FULL_FILTERS
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
 from fedward_protocol.plan.model import MOBILENET_UNET
@@ -34,6 +35,7 @@ _SCORING_WORK = 20
 _WORK_PER_CASE = 2e8
 """Whatever its size: single windows use a CPU poorly, and distances between surfaces take time."""
 _MOST_EPOCHS = 1000
+_MOST_RATE = 5e-3
 _MOST_MOMENTUM = 0.6
 _MOMENTUM_ROUNDS = 15
 """In fewer rounds, momentum at the server has no time to settle."""
@@ -156,14 +158,25 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 2e-3, "larger steps erase what the encoder has learnt")
     elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
+    elif (narrowing := _narrowing(draft)) > 1:
+        reason = "Adam's best rate grows as a network gets narrower"
+        draft.choose("training.optimizer.lr", min(narrowing * recipe.learning_rate, _MOST_RATE), reason)
     else:
         draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
     draft.choose("training.optimizer.weightDecay", 0.01 if name == "AdamW" else 3e-5, f"usual for {name}")
     draft.choose("training.optimizer.schedule", recipe.decay, "small last steps let the sites' models converge")
 
 
+def _narrowing(draft: Draft) -> float:
+    """Return how many times narrower the job has made a DynUNet than the effort `full` would (Yang et al., 2021)."""
+    if draft.is_quick or draft.has_noise or draft.get("model.network.name") != "DynUNet":
+        return 1
+    filters: list[int] = draft.get("model.network.args.filters") or [FULL_FILTERS]
+    return FULL_FILTERS / filters[0]
+
+
 def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], rounds: int) -> None:
-    """Choose momentum at the server (Hsu et al., 2019) for a short training.
+    """Choose momentum at the server (Hsu et al., 2019).
 
     An averaged model has advanced by the mean of the sites' steps, a pooled one by their sum. A momentum of β lengthens
     the advance by 1 / (1 - β).
@@ -173,7 +186,7 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
     norm = str(draft.get("model.network.args.norm_name") or "instance").lower()
     has_instance_norm = draft.get("model.network.name") == "DynUNet" and "instance" in norm
     is_suitable = has_instance_norm or draft.has_slice_network
-    if not draft.is_quick or draft.has_noise or not is_suitable or rounds < _MOMENTUM_ROUNDS:
+    if draft.has_noise or not is_suitable or rounds < _MOMENTUM_ROUNDS:
         return
     mean_steps = sum(count * own for count, own in zip(samples, steps, strict=True)) / sum(samples)
     momentum = round(min(1 - mean_steps / sum(steps), _MOST_MOMENTUM), 1)

@@ -1,4 +1,4 @@
-"""Choose a pretrained 2D network for pictures and for all but small volumes, with its spacing, patch and batch."""
+"""Choose a pretrained 2D network where that suits scans and effort, with its spacing, patch and batch."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ _THICK_SLICES = 2
 """Ratio of spacings from which neighbouring slices differ so much that a short training gains little from them."""
 _MOST_VOXELS_IN_3D = 64**3
 """Of a larger scan, an affordable 3D crop shows less than a quarter, and its network marks healthy tissue."""
+_MOST_THICK_SLICES = 32
+"""A longer stack, such as a CT of the abdomen, gives a 3D network on a GPU the context that a slice lacks."""
 _MULTIPLE = 16
 """The network halves a slice four times."""
 _SMALLEST_SIDE = 4 * _MULTIPLE
@@ -61,15 +63,26 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
     if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
         return False
     # Noise on millions of parameters would erase the pretraining.
-    if not draft.is_quick or draft.has_sites_of_0_2 or (draft.has_noise and not _trains_only_a_head(draft, pool)):
+    if draft.has_sites_of_0_2 or (draft.has_noise and not _trains_only_a_head(draft, pool)):
+        return False
+    if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
         return False
     across = _slice_axis(draft, pool)
     plane = _plane(pool, across)
     if not _keeps_slices(draft, pool, across):
         return False
     shape = pool.shape(pool.spacing)
-    suits_3d = across is not None and not _is_thick(pool, across) and math.prod(shape) <= _MOST_VOXELS_IN_3D
-    return not suits_3d and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+    return not _suits_3d(draft, pool, across) and all(shape[axis] >= _SMALLEST_SIDE for axis in plane)
+
+
+def _suits_3d(draft: Draft, pool: Pool, across: int | None) -> bool:
+    """Return whether the effort lets a 3D network learn more from the scans than a pretrained one from their slices."""
+    if across is None:
+        return False
+    shape = pool.shape(pool.spacing)
+    if draft.is_quick:
+        return not _is_thick(pool, across) and math.prod(shape) <= _MOST_VOXELS_IN_3D
+    return not _is_thick(pool, across) or shape[across] > _MOST_THICK_SLICES
 
 
 def _keeps_slices(draft: Draft, pool: Pool, across: int | None) -> bool:
@@ -156,7 +169,7 @@ def _plane(pool: Pool, across: int | None) -> list[int]:
 
 def _choose_network(draft: Draft, pool: Pool, across: int | None, *, is_linear: bool) -> str:
     is_given = draft.get("model.network") is not None
-    reason = "a 2D U-Net on a pretrained encoder learns most from pictures in a short training"
+    reason = "a 2D U-Net on a pretrained encoder learns most from the few pictures of a study"
     if across is not None and _is_thick(pool, across):
         ratio = pool.spacing[across] / max(pool.spacing[axis] for axis in _plane(pool, across))
         reason = f"slices lie {ratio:.2g} times as far apart as their pixels, so a 2D network segments one at a time"
@@ -228,7 +241,7 @@ def _spacing(draft: Draft, pool: Pool, plane: Sequence[int]) -> tuple[list[float
         aim = "a crop shows a whole slice" if step == whole else "a crop shows more of a slice"
         reason = f"coarser than the scans' {show_size(spacing)}, so that {aim}"
         spacing = _within_slices(spacing, plane, step)
-    elif draft.is_quick and finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
+    elif finest > _NOTABLE_RATIO * (step := _enlarged_step(draft, pool, finest, whole)):
         reason = f"finer than the scans' {show_size(spacing)}, so that the encoder's strides do not skip a thin label"
         spacing = [float(f"{step:.3g}") if axis in plane else own for axis, own in enumerate(spacing)]
     if pool.dimensions == 3:

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 import torch
+from monai.networks.layers import gaussian_1d, separable_filtering
 
 from fedward_imaging.boxes import relative, shape_of, whole
 from fedward_imaging.segmentation.resampling import cut, resample
@@ -56,6 +57,9 @@ def _place(flat: torch.Tensor, draw: Draw, patch: Sequence[int], mode: str) -> t
 
 def _change_intensities(images: torch.Tensor, draws: Sequence[Draw]) -> torch.Tensor:
     """Change a batch (crops, channels, X, Y, Z) in place."""
+    for row, draw in enumerate(draws):
+        if draw.blur:
+            images[row] = _blurred(images[row], draw.blur)
     images *= _factors(images, [draw.contrast for draw in draws])
     images += _factors(images, [draw.brightness for draw in draws])
     if rows := [row for row, draw in enumerate(draws) if draw.gamma != 1]:
@@ -64,6 +68,15 @@ def _change_intensities(images: torch.Tensor, draws: Sequence[Draw]) -> torch.Te
         clean = images[rows]
         images[rows] = clean + torch.randn_like(clean) * _factors(images, [[draws[row].noise] for row in rows])
     return images
+
+
+def _blurred(image: torch.Tensor, deviations: Sequence[float]) -> torch.Tensor:
+    """Filter each channel of a crop (channels, X, Y, Z) with a Gaussian."""
+    kernels = [
+        gaussian_1d(torch.tensor(each), approx="sampled", normalize=True) if each else torch.ones(1)
+        for each in deviations
+    ]
+    return separable_filtering(image[None], kernels, mode="replicate")[0]
 
 
 def _factors(images: torch.Tensor, values: list[list[float]]) -> torch.Tensor:

@@ -40,6 +40,7 @@ class Draw:
         brightness: added to each channel.
         gamma: the exponent of the intensities; 1 leaves them.
         noise: standard deviation of Gaussian noise.
+        blur: standard deviation of a Gaussian blur along each axis, in voxels; empty for none.
     """
 
     corner: tuple[int, ...]
@@ -50,6 +51,7 @@ class Draw:
     brightness: list[float]
     gamma: float
     noise: float
+    blur: tuple[float, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +155,16 @@ class Sampler(torch.utils.data.Dataset[Samples]):
             brightness=random.uniform(-changes.intensity, changes.intensity, channels).tolist(),
             gamma=1 + random.uniform(-changes.gamma, changes.gamma) if has_gamma else 1.0,
             noise=random.uniform(0, changes.noise) if has_noise else 0.0,
+            blur=self._blur(np.array(case["spacing"]), random),
         )
+
+    def _blur(self, spacing: NDArray[np.float64], random: np.random.Generator) -> tuple[float, ...]:
+        """Return a blur that is as wide in millimetres along each axis of the crop."""
+        if not self._changes.blur or random.random() >= self._changes.probability:
+            return ()
+        is_long = np.greater(self.patch, 1)
+        width = random.uniform(0.5, 1) * self._changes.blur * spacing[is_long].min()
+        return tuple((is_long * width / spacing).tolist())
 
     def _corner(self, case: dict[str, Any], random: np.random.Generator) -> NDArray[np.int64]:
         """Return the crop's first voxel. A crop lies within the case, or a smaller case within the crop."""

@@ -101,7 +101,9 @@ class Augmentation(Frozen):
     probability: Annotated[
         float,
         Field(
-            ge=0, le=1, description="Of rotation with scaling and translation, of gamma and of noise, each by itself"
+            ge=0,
+            le=1,
+            description="Of rotation with scaling and translation, of gamma, of blur and of noise, each by itself",
         ),
     ] = 0.2
     rotation: Annotated[
@@ -114,6 +116,14 @@ class Augmentation(Frozen):
     ) = Field(None, exclude_if=is_unset)
     gamma: Annotated[float, Field(ge=0, le=0.5, description="Largest distance of the exponent from 1")] = 0.0
     noise: Annotated[float, Field(ge=0, le=1, description="Largest standard deviation of Gaussian noise")] = 0.0
+    blur: (
+        Annotated[
+            float,
+            Field(ge=0, le=3, description="Largest standard deviation of a Gaussian blur, in the finest voxels"),
+            AppliesTo(SEGMENTATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     intensity: Annotated[
         float, Field(ge=0, le=0.5, description="Largest change of contrast and of brightness, in every crop")
     ] = 0.1

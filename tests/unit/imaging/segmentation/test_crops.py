@@ -67,6 +67,17 @@ def test_a_crop_of_a_whole_slice_is_shifted_within_that_slice():
     assert not shifts[:, 2].any()
 
 
+@pytest.mark.parametrize(("patch", "shares"), [((20, 18, 12), [1, 1 / 1.2, 1 / 1.5]), ((20, 18, 1), [1, 1 / 1.2, 0])])
+def test_blur_is_that_of_scipy_and_as_wide_along_each_axis(patch, shares):
+    case = a_case()
+    sharp = crops_of(case, patch, probability=1, intensity=0)
+    for (_, plain), (draw, crop) in zip(sharp, crops_of(case, patch, probability=1, intensity=0, blur=1), strict=True):
+        assert 0.5 <= draw.blur[0] <= 1
+        assert np.divide(draw.blur, draw.blur[0]) == pytest.approx(shares)
+        wanted = ndimage.gaussian_filter(plain.image.numpy(), (0, *draw.blur), mode="nearest")
+        np.testing.assert_allclose(crop.image.numpy(), wanted, atol=1e-3)
+
+
 def test_gamma_is_that_of_monai():
     from monai.transforms import AdjustContrast
 

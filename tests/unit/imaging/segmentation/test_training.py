@@ -4,8 +4,9 @@ from scipy import ndimage
 from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
 from tests.unit.node.trainer import program_agent as agent
 
-from fedward_protocol.plan import Augmentation, Training
+from fedward_protocol.plan import Augmentation, Network, Training
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.torch
 
@@ -18,6 +19,40 @@ def test_softmax_learns_two_organs_in_3d_and_2d(shape, patch, tmp_path):
     _, first, last = agent.run(plan, data, agent.create_model(plan, tmp_path), tmp_path, [{}, {"trains": False}])
     assert first["metrics"]["dice"][0] < 0.4
     assert min(last["metrics"]["dice_liver"][0], last["metrics"]["dice_spleen"][0]) > 0.85
+
+
+@pytest.mark.parametrize(("shape", "patch"), [((16, 16, 16), [16] * 3), ((16, 16, 1), [16] * 2)])
+def test_deep_supervision_trains_the_lower_head_and_the_model_predicts_without_it(shape, patch, tmp_path):
+    import torch
+
+    from fedward_imaging.segmentation.networks import check_network, load_network
+
+    stages = {"filters": [4] * 3, "kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2]}
+    network = Network(name="DynUNet", args=stages | {"deep_supervision": True})
+    plan = a_plan(patch=patch, activation="softmax", localSteps=3)
+    plan = plan.model_copy(update={"model": plan.model.model_copy(update={"network": network})})
+    check_network(plan)
+    first = agent.create_model(plan, tmp_path)
+    agent.run(plan, write_dataset(tmp_path / "data", two_organs(shape)), first, tmp_path, [{}])
+
+    head = "deep_supervision_heads.0.conv.conv.weight"
+    assert (read_tensors(tmp_path / "1.safetensors")[head] != read_tensors(first)[head]).all()
+    assert load_network(plan, first)(torch.zeros(1, 1, *patch)).shape == (1, 3, *patch)
+
+
+def test_the_loss_with_deep_supervision_is_monais():
+    import torch
+    from monai.losses import DeepSupervisionLoss, DiceCELoss
+
+    from fedward_imaging.segmentation.losses import supervised_loss
+
+    torch.manual_seed(0)
+    stages = [torch.randn(2, 3, *shape) for shape in ((8, 12, 4), (4, 6, 4), (2, 3, 2))]
+    labels = torch.randint(3, (2, 1, 8, 12, 4))
+    each = DiceCELoss(include_background=False, to_onehot_y=True, softmax=True, batch=True)
+    wanted = DeepSupervisionLoss(each, weight_mode="exp")(stages, labels.float()) / (1 + 1 / 2 + 1 / 4)
+    regions = torch.cat([labels == 1, labels == 2], dim=1).byte()
+    torch.testing.assert_close(supervised_loss(stages, regions, Training(activation="softmax", loss="DiceCE")), wanted)
 
 
 def test_the_softmax_loss_is_monais():

@@ -16,6 +16,7 @@ DATA = {
     "thick-slice MRI": ((330, 390, 90), [(1.5, 1.5, 10), (1.4, 1.4, 8), (1.6, 1.6, 5)], ("mri",), 3, 1),
     "2D": ((640, 480), [(1, 1)] * 3, ("r", "g", "b"), 1, 1),
 }
+DYNUNET = {"network": {"name": "DynUNet"}}
 
 
 def plan_with_nnunet(folder, spacings, extents, channels, labels, nonzero):
@@ -71,7 +72,7 @@ def test_the_plan_is_close_to_that_of_nnunet(kind, tmp_path, monkeypatch):
     with torch.device("meta"):  # the planner builds each network that it tries
         folder = tmp_path / "Dataset001_Test"
         theirs = plan_with_nnunet(folder, np.vstack(spacings), np.vstack(extents), channels, labels, nonzero)
-    plan = plan_for(*sites)
+    plan = plan_for(*sites, model=DYNUNET)
     training = plan.training
     network = plan.model.network.args
     their_network = theirs["architecture"]["arch_kwargs"]
@@ -83,9 +84,13 @@ def test_the_plan_is_close_to_that_of_nnunet(kind, tmp_path, monkeypatch):
     assert training.batch_size == pytest.approx(theirs["batch_size"], abs=1)
     assert network["filters"] == list(their_network["features_per_stage"])
     assert network["kernel_size"] == list(map(list, their_network["kernel_sizes"]))
+    # nnU-Net has an output for each stage of the decoder, and gives the coarsest no weight.
+    assert 1 + network["deep_supr_num"] == len(their_network["n_conv_per_stage_decoder"]) - 1
     methods = {("CTNormalization", False): "window", ("ZScoreNormalization", True): "nonzero"}
     schemes = zip(theirs["normalization_schemes"], theirs["use_mask_for_norm"], strict=True)
     assert [each.method for each in training.normalization] == [methods.get(each, "zscore") for each in schemes]
 
     same = {"patch": list(map(int, theirs["patch_size"])), "spacing": theirs["spacing"].tolist()}
-    assert plan_for(*sites, training=same).model.network.args["strides"] == list(map(list, their_network["strides"]))
+    assert plan_for(*sites, model=DYNUNET, training=same).model.network.args["strides"] == list(
+        map(list, their_network["strides"])
+    )

@@ -28,7 +28,7 @@ def forward_flops(plan):
         architecture = own.get(network.name) or getattr(nets, network.name)
         built = architecture(spatial_dims=len(patch), in_channels=channels, out_channels=outputs, **network.args)
     with FlopCounterMode(display=False) as counter:
-        assert built.to("meta")(torch.empty(1, channels, *patch, device="meta")).shape == (1, outputs, *patch)
+        assert built.to("meta").eval()(torch.empty(1, channels, *patch, device="meta")).shape == (1, outputs, *patch)
     return counter.get_total_flops()
 
 

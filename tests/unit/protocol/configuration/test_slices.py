@@ -155,7 +155,7 @@ def test_other_pictures_keep_their_scale(other, training):
 
 
 def test_a_dynunet_gets_no_spacing_if_the_job_resizes():
-    plan = plan_for(PICTURES, training={"resize": True})
+    plan = plan_for(PICTURES, model={"network": {"name": "DynUNet"}}, training={"resize": True})
     assert (plan.model.network.name, plan.training.spacing) == ("DynUNet", None)
 
 
