@@ -605,8 +605,8 @@ spec:
                     properties:
                       probability:
                         type: number
-                        description: 'Of rotation with scaling and translation, of gamma and of noise, each by itself. Default:
-                          0.2'
+                        description: 'Of rotation with scaling and translation, of gamma, of blur and of noise, each by itself.
+                          Default: 0.2'
                         minimum: 0
                         maximum: 1
                       rotation:
@@ -634,6 +634,11 @@ spec:
                         description: 'Largest standard deviation of Gaussian noise. Default: 0.0'
                         minimum: 0
                         maximum: 1
+                      blur:
+                        type: number
+                        description: 'Largest standard deviation of a Gaussian blur, in the finest voxels. Task: segmentation'
+                        minimum: 0
+                        maximum: 3
                       intensity:
                         type: number
                         description: 'Largest change of contrast and of brightness, in every crop. Default: 0.1'
@@ -1523,22 +1528,24 @@ spec:
             ? self.spec.training.augmentation.gamma == 0.0 : oldSelf.spec.training.augmentation.gamma == 0.0)) && (has(self.spec.training.augmentation.noise)
             == has(oldSelf.spec.training.augmentation.noise) ? !has(self.spec.training.augmentation.noise) || self.spec.training.augmentation.noise
             == oldSelf.spec.training.augmentation.noise : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.noise)
-            ? self.spec.training.augmentation.noise == 0.0 : oldSelf.spec.training.augmentation.noise == 0.0)) && (has(self.spec.training.augmentation.intensity)
-            == has(oldSelf.spec.training.augmentation.intensity) ? !has(self.spec.training.augmentation.intensity) || self.spec.training.augmentation.intensity
-            == oldSelf.spec.training.augmentation.intensity : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity)
-            ? self.spec.training.augmentation.intensity == 0.1 : oldSelf.spec.training.augmentation.intensity == 0.1)))) &&
-            (has(self.spec.training.foregroundFraction) == has(oldSelf.spec.training.foregroundFraction) && (!has(self.spec.training.foregroundFraction)
-            || self.spec.training.foregroundFraction == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps)
-            == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
-            == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
-            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
-            && (has(self.spec.training.adaptationRounds) == has(oldSelf.spec.training.adaptationRounds) && (!has(self.spec.training.adaptationRounds)
-            || self.spec.training.adaptationRounds == oldSelf.spec.training.adaptationRounds)) && (has(self.spec.training.penalties)
-            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
-            == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
-            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
-            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
-            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            ? self.spec.training.augmentation.noise == 0.0 : oldSelf.spec.training.augmentation.noise == 0.0)) && (has(self.spec.training.augmentation.blur)
+            == has(oldSelf.spec.training.augmentation.blur) && (!has(self.spec.training.augmentation.blur) || self.spec.training.augmentation.blur
+            == oldSelf.spec.training.augmentation.blur)) && (has(self.spec.training.augmentation.intensity) == has(oldSelf.spec.training.augmentation.intensity)
+            ? !has(self.spec.training.augmentation.intensity) || self.spec.training.augmentation.intensity == oldSelf.spec.training.augmentation.intensity
+            : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity) ? self.spec.training.augmentation.intensity
+            == 0.1 : oldSelf.spec.training.augmentation.intensity == 0.1)))) && (has(self.spec.training.foregroundFraction)
+            == has(oldSelf.spec.training.foregroundFraction) && (!has(self.spec.training.foregroundFraction) || self.spec.training.foregroundFraction
+            == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps)
+            && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps))
+            && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent) && (!has(self.spec.training.largestComponent)
+            || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent)) && (has(self.spec.training.adaptationRounds)
+            == has(oldSelf.spec.training.adaptationRounds) && (!has(self.spec.training.adaptationRounds) || self.spec.training.adaptationRounds
+            == oldSelf.spec.training.adaptationRounds)) && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties)
+            && (!has(self.spec.training.penalties) || self.spec.training.penalties == oldSelf.spec.training.penalties))))
+            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
+            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
+            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
+            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline
