@@ -8,6 +8,7 @@ import pytest
 from scipy.linalg import null_space
 from tests.unit.node.scoring import divided_job, grouped, released, segmented, subgroups_of, trainers_evaluation
 
+import fedward
 from fedward_protocol.job_token import EvaluationLimits
 
 LISTED = EvaluationLimits(subgroups=("age", "scanner", "sex"))
@@ -29,6 +30,24 @@ async def test_min_cases_stops_the_difference_of_two_columns(site):
 
     divided_job(site, COLUMNS)
     assert list(await leaves(site, DICE, ONE_WOMAN_ON_B, min_cases=5)) == ["a", "b"]
+
+
+@pytest.mark.parametrize(("with_cysts", "expected"), [(10, []), (5, ["female", "male"])])
+async def test_min_cases_stops_the_difference_of_a_group_and_the_total_of_a_region(site, with_cysts, expected):
+    """Each patient has one of two regions. With ten, all women but the first have a cyst, and all others a tumour."""
+    divided_job(site, {"sex": COLUMNS["sex"]})
+    data = site.plan.data.model_copy(update={"regions": {"cyst": ("cyst",), "tumour": ("tumour",)}})
+    site.plan = site.plan.model_copy(update={"data": data})
+    has_cyst = np.isin(range(len(DICE)), range(1, 1 + with_cysts))
+    regions = {"dice_cyst": np.where(has_cyst, DICE, np.nan), "dice_tumour": np.where(has_cyst, np.nan, DICE)}
+    cases = [f"case-{number}" for number in range(len(DICE))]
+    single = fedward.per_case({"dice": DICE, **regions}, cases=cases, patients=cases)
+    scores = grouped(single, sex=ONE_WOMAN_ON_B["sex"])
+
+    left = await released(site, trainers_evaluation(site, scores, test=True), evaluation=LISTED, min_cases=5)
+
+    assert left.metrics["dice_cyst"].sum == 0.75 * with_cysts
+    assert list(subgroups_of(left)) == expected
 
 
 def can_isolate(sums, patients):

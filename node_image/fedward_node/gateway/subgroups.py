@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from pathlib import Path
 
 import numpy as np
@@ -22,6 +22,7 @@ from fedward_protocol.scores.estimates.histograms import Histogram
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.estimates.predictions import Floats, share_below
 from fedward_protocol.scores.estimates.subgroups import Decisions, SubgroupSums
+from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -66,12 +67,31 @@ def _sums(cases: Cases, totals: Summaries, allowance: Allowance, plan: Plan) -> 
             yield from _of_classes(cases, groups, names, allowance.min_cases)
     task = plan.model.built_in_task
     if task is not None and not scored and task.default_metric in totals.moments:
-        yield from _of_metric(cases, groups, task.default_metric, allowance.min_cases)
+        known = _sums_through_regions(cases, of_regions(task.default_metric, plan), totals.moments)
+        yield from _of_metric(cases, groups, task.default_metric, allowance.min_cases, known)
 
 
-def _of_metric(cases: Cases, groups: Sequence[Subgroup], name: str, min_cases: int) -> Iterator[SubgroupSums]:
+def _sums_through_regions(cases: Cases, metrics: Sequence[str], leaving: Container[str]) -> list[Floats]:
+    """Return each case's weight in the sums of its score that follow from the totals of single regions.
+
+    A case's score is the mean over the regions that it has. The totals of some regions thus add up to a sum of such
+    scores, if their cases have no other region.
+    """
+    is_scored = {name: np.isfinite(cases.column(cases.message.metrics, name)) for name in metrics}
+    families: list[tuple[set[str], Floats]] = []
+    for name, own in is_scored.items():
+        related = [(names, counts) for names, counts in families if counts[own].any()]
+        families = [(names, counts) for names, counts in families if not counts[own].any()]
+        joined = {name}.union(*(names for names, _ in related))
+        families.append((joined, sum((counts for _, counts in related), own.astype(np.float64))))
+    return [counts for names, counts in families if counts.any() and all(name in leaving for name in names)]
+
+
+def _of_metric(
+    cases: Cases, groups: Sequence[Subgroup], name: str, min_cases: int, known: Sequence[Floats]
+) -> Iterator[SubgroupSums]:
     scores = cases.column(cases.message.metrics, name)
-    for group in _releasable(cases, groups, [np.isfinite(scores)], min_cases):
+    for group in _releasable(cases, groups, [np.isfinite(scores)], min_cases, known):
         members = group.members & np.isfinite(scores)
         moments = summarise(scores[members].tolist(), cases.patients[members].tolist())
         yield SubgroupSums(group.column, group.value, name, moments=moments)
@@ -105,7 +125,9 @@ def _decisions(cases: Cases, members: Mask, is_correct: Mask) -> Decisions:
     return Decisions(len(np.unique(cases.patients[members])), int(members.sum()), int(is_correct[members].sum()))
 
 
-def _releasable(cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask], min_cases: int) -> list[Subgroup]:
+def _releasable(
+    cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask], min_cases: int, known: Sequence[Floats] = ()
+) -> list[Subgroup]:
     """Take one group after the other, unless it isolates a few patients of a total together with those taken before.
 
     Args:
@@ -113,24 +135,25 @@ def _releasable(cases: Cases, groups: Sequence[Subgroup], totals: Sequence[Mask]
         groups: of all columns.
         totals: the cases of each sum that leaves for the whole site, such as the positive ones.
         min_cases: the policy's.
+        known: each case's weight in further sums that the hub can compute.
     """
     one_case_each = []
     for total in totals:
         _, first = np.unique(cases.patients[total], return_index=True)
         one_case_each.append(np.flatnonzero(total)[first])
-    sums = [np.ones(len(cases.patients), bool)]
+    sums = [np.ones(len(cases.patients)), *known]
     taken = []
     for group in groups:
         if not any(group.members[patients].any() for patients in one_case_each):
             continue
         membership = np.column_stack([*sums, group.members])
         if not any(_may_isolate(membership[patients], min_cases) for patients in one_case_each):
-            sums.append(group.members)
+            sums.append(group.members.astype(np.float64))
             taken.append(group)
     return taken
 
 
-def _may_isolate(membership: Mask, min_cases: int) -> bool:
+def _may_isolate(membership: Floats, min_cases: int) -> bool:
     """Return whether some weighted sum of these sums might be of fewer patients than `min_cases`.
 
     The patients are dealt into disjoint sets, each of whose rows span all rows. A combination of the sums that cancels
@@ -139,18 +162,18 @@ def _may_isolate(membership: Mask, min_cases: int) -> bool:
     towards withholding.
 
     Args:
-        membership: (patients, sums); whether a patient is in a sum.
+        membership: (patients, sums); a patient's weight in a sum.
         min_cases: the policy's.
     """
     if not len(membership):
         return False
     kinds, left = np.unique(membership, axis=0, return_counts=True)
-    rank = np.linalg.matrix_rank(kinds.astype(np.float64))
+    rank = np.linalg.matrix_rank(kinds)
     sets = 0
     while is_small_group(max(sets, 1), min_cases):
         # Common kinds come first, which saves the rare ones for the sets that need them.
         available = np.argsort(-left, kind="stable")[: np.count_nonzero(left)]
-        chosen = available[_independent_rows(kinds[available].astype(np.float64))]
+        chosen = available[_independent_rows(kinds[available])]
         if len(chosen) < rank:
             return True
         left[chosen] -= 1

@@ -8,6 +8,7 @@ import numpy as np
 
 from fedward.scores import CaseScores
 from fedward_protocol.plan import Plan
+from fedward_protocol.scores.region_metrics import of_regions
 from fedward_protocol.wire import federation_pb2 as pb
 
 _MOST_NBYTES = 4_100_000
@@ -35,8 +36,9 @@ def _exact_cases(scores: CaseScores, plan: Plan) -> pb.SingleCases:
     _, patients = np.unique(scores.patients, return_inverse=True)
     cases = pb.SingleCases(patients=patients.tolist())
     task = plan.model.built_in_task
-    if task is not None and task.default_metric in scores.values:
-        cases.metrics[task.default_metric].values.extend(scores.values[task.default_metric])
+    metrics = [task.default_metric, *of_regions(task.default_metric, plan)] if task else []
+    for metric in scores.values.keys() & metrics:
+        cases.metrics[metric].values.extend(scores.values[metric])
     for name, known in scores.predictions().items():
         _, ranks = np.unique(known.scores, return_inverse=True)
         parts = ((cases.labels, known.is_positive), (cases.decisions, known.is_predicted), (cases.ranks, ranks))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from fedward_protocol.plan import MOST_METRICS, needed_metrics
+from fedward_protocol.plan import MOST_METRICS, Plan, needed_metrics
 from fedward_protocol.scores.known_metrics import METRICS
 
 MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.region_rank) if each.region_rank)
@@ -35,6 +35,11 @@ def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_
         if len(names) + len(regions) <= most:
             names += [f"{metric}_{region}" for region in regions]
     return names
+
+
+def of_regions(measure: str, plan: Plan) -> list[str]:
+    """Return the metrics of the regions that a plan names. A case's measure is the mean of those that it has."""
+    return [f"{measure}_{region}" for region in plan.data.regions or ()]
 
 
 def revealing_metrics(
