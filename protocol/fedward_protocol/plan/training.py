@@ -204,7 +204,12 @@ class Training(Frozen):
     ) = None
     # Left out where it is not set, so that sites of the version before can read the plan.
     differential_privacy: (
-        Annotated[DifferentialPrivacy, Field(description="Differential privacy for each patient")] | None
+        Annotated[
+            DifferentialPrivacy,
+            Field(description="Differential privacy for each patient"),
+            AppliesTo(SEGMENTATION, CLASSIFICATION),
+        ]
+        | None
     ) = Field(None, exclude_if=is_unset)
     activation: (
         Annotated[

@@ -507,7 +507,7 @@ spec:
                     minimum: 1
                   differentialPrivacy:
                     type: object
-                    description: Differential privacy for each patient
+                    description: 'Differential privacy for each patient. Task: segmentation and classification'
                     properties:
                       noiseMultiplier:
                         type: number
