@@ -1,9 +1,12 @@
 """`fedward predict`: where model and label values come from, and what happens to bad input."""
 
+import inspect
 import json
 import shutil
 import subprocess
 import sys
+from importlib import import_module
+from typing import get_args
 
 import numpy as np
 import pytest
@@ -14,6 +17,7 @@ from tests.unit.node.trainer import brats_folders as folders
 from tests.unit.node.trainer import program_agent as agent
 
 from fedward_protocol.plan import Model
+from fedward_protocol.tasks import TaskName
 
 pytestmark = pytest.mark.torch
 
@@ -216,3 +220,9 @@ def test_expressions_in_a_bundle_are_not_evaluated(run, tmp_path):
         file.write_text(file.read_text().replace('"num_res_units": 1', '''"num_res_units": "$open('ran', 'w')"'''))
     assert predict(bundle, "scans", "--out=out") == 2
     assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize("task", get_args(TaskName))
+def test_every_task_has_a_module_that_predicts(task):
+    function = import_module(f"fedward_cli.prediction.{task}").predict
+    assert list(inspect.signature(function).parameters) == ["model", "options"]
