@@ -18,9 +18,10 @@ from typing import Any, Literal, TypeAlias, TypedDict
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.numbering import run_folder
 from fedward_cli.local.plan import notes
-from fedward_cli.local.request import Request, override
+from fedward_cli.local.request import Request
 from fedward_cli.local.run import run_local
 from fedward_cli.records import REPORT, RESULT, Result, read_result, read_rounds, scores_of
 from fedward_cli.terminal import summary
@@ -144,7 +145,7 @@ def run(
         test_fraction=test_fraction,
         train_alone=train_alone,
         rounds=rounds,
-        overrides=[override(name, value) for name, value in (settings or {}).items()],
+        overrides=[Override(name, value, f"settings[{name!r}]") for name, value in (settings or {}).items()],
         arguments=[str(each) for each in arguments],
         include=include,
         effort=effort,

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import functools
 import json
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
-from itertools import pairwise
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
@@ -21,6 +19,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.new_job import new_job, site_documents
+from fedward_cli.jobs.overrides import Override, apply_overrides
 from fedward_cli.records import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
@@ -203,7 +202,7 @@ def _for_a_hub(document: Mapping[str, Any]) -> Mapping[str, Any]:
 
 def load_job(
     source: Path | None,
-    overrides: Sequence[str] = (),
+    overrides: Sequence[Override | str] = (),
     folders: Mapping[str, Path] = MappingProxyType({}),
     arguments: Sequence[str] = (),
     *,
@@ -214,7 +213,7 @@ def load_job(
 
     Args:
         source: a YAML file, a `.py` file, or the folder of a bundle; None for data alone.
-        overrides: changes of the job's spec, such as `rounds.count=5`.
+        overrides: changes of the job's spec, in order. Text is read like `--set rounds.count=5`.
         folders: the data of each site, in place of the sites in the file.
         arguments: arguments of the training program.
         spec: of a job without a source, as for `new_job`.
@@ -230,8 +229,8 @@ def load_job(
         raise InputError(f"{path}: must contain one FederatedJob, not {len(jobs)}")
     if folders:
         documents = [each for each in documents if each["kind"] in ("FederatedJob", "ConfigMap")]
-        overrides = [f"sites={json.dumps({'names': sorted(folders)})}", *overrides]
-    _apply_overrides(jobs[0], overrides, path.parent)
+        overrides = [Override("sites", {"names": sorted(folders)}, "--site"), *overrides]
+    apply_overrides(jobs[0], overrides, path.parent)
     if isinstance(changed := jobs[0].get("spec"), dict) and changed.get("sites") == {}:
         raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
     found = _validate(path, documents)
@@ -338,42 +337,6 @@ def _read_yaml(file: Path) -> list[dict[str, Any]]:
                 f"{file}: unknown kind {kind!r}{_suggestion(str(kind), _KINDS)}; known: {', '.join(_KINDS)}"
             )
     return documents
-
-
-def _apply_overrides(job: dict[str, Any], overrides: Sequence[str], folder: Path) -> None:
-    """Apply `--set`. Weights that it names are beside the source in `folder`, or else in the working directory."""
-    before = _initial_file(job)
-    for override in overrides:
-        _apply_override(job, override)
-    file = _initial_file(job)
-    if file and file != before and not (folder / file).is_file():
-        job["spec"]["model"]["initial"]["file"] = str(Path(file).expanduser().absolute())
-
-
-def _initial_file(job: dict[str, Any]) -> str | None:
-    match job:
-        case {"spec": {"model": {"initial": {"file": str(file)}}}}:
-            return file
-    return None
-
-
-def _apply_override(job: dict[str, Any], override: str) -> None:
-    """Apply `rounds.count=5` or `privacy.filters[0].maxNorm=2` to a job's spec."""
-    name, separator, text = override.partition("=")
-    path = [int(part) if part.isdecimal() else part for part in re.split(r"[.\[\]]+", f"spec.{name}") if part]
-    if not separator or not 1 < len(path) <= yaml_text.MAX_DEPTH:
-        raise InputError(f'--set {override}: must look like "rounds.count=5"')
-    target: Any = job
-    try:
-        for key, _ in pairwise(path):
-            if isinstance(target, dict) and target.get(key) is None:
-                target[key] = {}
-            target = target[key]
-        target[path[-1]] = next(iter(yaml_text.load_all(text)), None)
-    except yaml_text.YamlError as error:
-        raise InputError(f"--set {override:.200}: {error}") from error
-    except (KeyError, IndexError, TypeError) as error:
-        raise InputError(f"--set {override}: the job has no such field") from error
 
 
 def _validate(file: Path, documents: Sequence[dict[str, Any]]) -> list[Resource]:

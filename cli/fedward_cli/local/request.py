@@ -13,6 +13,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import sourceless_spec
 from fedward_cli.jobs.job_file import JobFile, load_job
 from fedward_cli.jobs.new_job import SOURCELESS_NAME, parse_sites
+from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.numbering import RUNS, is_run_of
 
 
@@ -23,7 +24,7 @@ class Request:
     source: Path | None
     sites: Sequence[str]
     rounds: int | None = None
-    overrides: Sequence[str] = ()
+    overrides: Sequence[Override | str] = ()
     arguments: Sequence[str] = ()
     include: Sequence[str] = ()
     effort: str | None = None
@@ -48,7 +49,8 @@ class Request:
             raise InputError(
                 "--effort: applies to a new run without a source, or to a job with model.auto; leave it out"
             )
-        return load_job(self.source, [*changes, f"model.auto.effort={self.effort}"], folders, spec=spec)
+        effort = Override("model.auto.effort", self.effort, "--effort")
+        return load_job(self.source, [*changes, effort], folders, spec=spec)
 
     def job_to_run(self, out: Path | None) -> JobFile:
         """Load the job of a run in `out`, or in a numbered folder."""
@@ -72,19 +74,20 @@ class Request:
         targets = map(parse_target, self.targets)
         return [{"name": name, "classes": list(classes)} if classes else {"name": name} for name, classes in targets]
 
-    def _shorthands(self) -> list[str]:
-        """Return the options that stand for a field, in the form of `--set`."""
-        values = {
-            "rounds.count": self.rounds,
-            "data.targets": self._targets() or None,
-            "data.testFraction": self.test_fraction,
-            "evaluation.trainAlone": self.train_alone or None,
-            "evaluation.externalSites": sorted(each.partition("=")[0] for each in self.external_sites) or None,
-        }
-        return [override(name, value) for name, value in values.items() if value is not None]
+    def _shorthands(self) -> list[Override]:
+        """Return the given flags that stand for a field."""
+        external = sorted(each.partition("=")[0] for each in self.external_sites)
+        flags = [
+            Override("rounds.count", self.rounds, "--rounds"),
+            Override("data.targets", self._targets() or None, "--target"),
+            Override("data.testFraction", self.test_fraction, "--test-fraction"),
+            Override("evaluation.trainAlone", self.train_alone or None, "--train-alone"),
+            Override("evaluation.externalSites", external or None, "--external-site"),
+        ]
+        return [each for each in flags if each.value is not None]
 
 
 def override(name: str, value: object) -> str:
-    """Return the `--set` option for a value, which may contain paths and NumPy's numbers."""
+    """Return the `--set` option for a value. Version 0.2 released this; new code passes an `Override`."""
     text = json.dumps(value, default=lambda each: each.tolist() if hasattr(each, "tolist") else os.fspath(each))
     return f"{name}={text}"

@@ -3,6 +3,7 @@
 import json
 from pathlib import Path
 
+import numpy as np
 import pytest
 import yaml
 from tests.unit.cli.scans import write_site
@@ -12,6 +13,8 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.new_job import parse_sites
+from fedward_cli.jobs.overrides import Override
+from fedward_cli.local.request import Request
 
 MANIFESTS = sorted((Path(__file__).parents[3] / "examples").glob("*.yaml"))
 EXAMPLES = [path for path in MANIFESTS if path.name != "import-job.yaml"]
@@ -65,6 +68,31 @@ def test_overrides_change_the_spec(good, write):
 
     assert (plan.rounds.count, plan.training.optimizer.lr, plan.sites) == (7, 1e-3, ("north",))
     assert plan.privacy.filters[0].name == "percentile"
+
+
+def test_flags_and_values_from_python_mean_the_same_as_their_text(good, write):
+    path = write(good)
+    patch = [16, 16, 16]
+    values = [
+        Override("training.patch", patch, "patch"),
+        Override("training.patch[0]", np.int64(32), "first"),
+        Override("training.optimizer", {"lr": np.float64(1e-5)}, "lr"),
+    ]
+    texts = ["rounds.count=7", "data.testFraction=0.25", "training.patch=[32, 16, 16]", "training.optimizer={lr: 1e-5}"]
+
+    job = Request(path, (), rounds=7, test_fraction=0.25, overrides=values).job()
+
+    assert job.manifest() == load_job(path, texts).manifest()
+    assert patch == [16, 16, 16]
+
+
+def test_set_takes_precedence_over_a_flag(good, write):
+    assert Request(write(good), (), rounds=7, overrides=["rounds.count=9"]).job().job.spec.rounds.count == 9
+
+
+def test_a_flag_that_is_no_finite_number_is_named(good, write):
+    with pytest.raises(InputError, match="--test-fraction: must be a finite number, not nan"):
+        Request(write(good), (), test_fraction=float("nan")).job()
 
 
 def test_a_bundle_is_read_from_its_config_map(good, write):
