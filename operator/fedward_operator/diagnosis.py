@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from pydantic import ValidationError
 
+from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import find, holds
 from fedward_operator.kube import kinds
@@ -77,7 +78,9 @@ def diagnose(objects: Sequence[Object]) -> list[ObjectProblem]:
         if (each["kind"], name) == ("Deployment", "fedward-site-operator") and namespace not in policies:
             message = f"the namespace {namespace} has no SitePolicy, so no job runs here"
             findings.append(
-                ObjectProblem(Level.ERROR, "sitepolicy", "NoSitePolicy", message, "kubectl explain sitepolicy.spec")
+                ObjectProblem(
+                    Level.ERROR, "sitepolicy", reasons.NO_SITE_POLICY, message, "kubectl explain sitepolicy.spec"
+                )
             )
     return sorted(findings, key=lambda finding: finding.level is not Level.ERROR)
 
@@ -94,10 +97,10 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     where = f" -n {metadata['namespace']}" if "namespace" in metadata else ""
     subject, command = f"{kind} {metadata['name']}", f"kubectl describe {kind} {metadata['name']}{where}"
     if not conditions:
-        yield ObjectProblem(Level.WARNING, subject, "Pending", "no status yet; does the operator run?", command)
+        yield ObjectProblem(Level.WARNING, subject, reasons.PENDING, "no status yet; does the operator run?", command)
     connected = find(conditions, "Connected") or {}
     if kind == "sitepolicy" and connected.get("status") == "True" and connected.get("message"):
-        yield ObjectProblem(Level.WARNING, subject, "TokenShortened", connected["message"], command)
+        yield ObjectProblem(Level.WARNING, subject, reasons.TOKEN_SHORTENED, connected["message"], command)
     if kind == "sitepolicy":
         yield from (ObjectProblem(Level.WARNING, subject, *risk, command) for risk in _risks(found))
     sites = [site for site in status.get("sites") or () if site.get("reason")]

@@ -12,7 +12,7 @@ from prometheus_client import Counter, Histogram, Info
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import COUNTS
 from fedward_protocol.probes import LabelledRegistry
 
@@ -189,7 +189,7 @@ def hub_samples(caches: HubCaches, authority: HubAuthority, now: datetime) -> It
 def _job_samples(key: tuple[str, str], job: Mapping[str, Any]) -> Iterator[Sample]:
     status = job["status"]
     sites, found = status.get("sites") or (), status.get("conditions") or ()
-    yield "job_state", (*key, status.get("state", "Pending")), 1
+    yield "job_state", (*key, status.get("state", reasons.PENDING)), 1
     yield "job_round", key, status.get("round", 0)
     yield "job_rounds", key, job["spec"].get("rounds", {}).get("count", job["status"].get("rounds", 0))
     yield "job_attempt", key, status.get("attempt", 0)
@@ -203,7 +203,7 @@ def _job_samples(key: tuple[str, str], job: Mapping[str, Any]) -> Iterator[Sampl
         if each["status"] == "True":
             yield "job_condition", (*key, each["type"], each["reason"]), 1
         # A hub without trackers is no problem of the job.
-        if each["type"] == "Tracked" and each["status"] != "Unknown" and each["reason"] != "HubDoesNotTrack":
+        if each["type"] == "Tracked" and each["status"] != "Unknown" and each["reason"] != reasons.HUB_DOES_NOT_TRACK:
             yield "job_tracked", key, each["status"] == "True"
 
 
@@ -227,7 +227,7 @@ def site_samples(
         yield from _budget_samples(policy)
     for part in caches.site_jobs.values()[-_MAX_JOBS:]:
         key = part.spec["job"]["namespace"], part.spec["job"]["name"]
-        yield "site_job_state", (*key, part.status.get("state", "Pending")), 1
+        yield "site_job_state", (*key, part.status.get("state", reasons.PENDING)), 1
         if "queuePosition" in part.status:
             yield "site_job_queue_position", key, part.status["queuePosition"]
     for dataset, count in cases.items():

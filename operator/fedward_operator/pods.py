@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from fedward_operator import reasons
 from fedward_operator.naming import (
     LABEL_ATTEMPT,
     LABEL_BASIS,
@@ -135,7 +136,7 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         deleting="deletionTimestamp" in metadata,
         problem=_pod_problem(metadata["name"], status, is_private=is_private),
         controller=controller_of(metadata),
-        exhausted_node=status.get("reason") == "Evicted" and not _was_rejected(status),
+        exhausted_node=status.get("reason") == reasons.EVICTED and not _was_rejected(status),
         lost_with_node=_is_lost_with_node(status),
         node=(item.get("spec") or {}).get("nodeName", ""),
         gone_by=metadata.get("deletionTimestamp"),
@@ -155,7 +156,7 @@ def _is_lost_with_node(status: Mapping[str, Any]) -> bool:
         return False
     ends = [(each.get("state") or {}).get("terminated") or {} for each in status.get("containerStatuses") or ()]
     has_vanished = any(end.get("reason") in ("Unknown", "ContainerStatusUnknown") for end in ends)
-    return _was_rejected(status) or (has_vanished and status.get("reason") != "Evicted")
+    return _was_rejected(status) or (has_vanished and status.get("reason") != reasons.EVICTED)
 
 
 def view_job(item: Mapping[str, Any]) -> JobView:
@@ -213,21 +214,21 @@ def _number(text: str | None) -> int:
 
 
 _WAITING = {
-    "ErrImagePull": "ImagePullFailed",
-    "ImagePullBackOff": "ImagePullFailed",
-    "ErrImageNeverPull": "ImagePullFailed",
-    "InvalidImageName": "ImagePullFailed",
-    "ImageInspectError": "ImagePullFailed",
-    "RegistryUnavailable": "ImagePullFailed",
-    "SignatureValidationFailed": "ImagePullFailed",
-    "CrashLoopBackOff": "CrashLoop",
-    "CreateContainerConfigError": "ContainerCannotStart",
-    "CreateContainerError": "ContainerCannotStart",
-    "RunContainerError": "ContainerCannotStart",
-    "CreateContainerNamespaceError": "ContainerCannotStart",
-    "PreCreateHookError": "ContainerCannotStart",
-    "PreStartHookError": "ContainerCannotStart",
-    "PostStartHookError": "ContainerCannotStart",
+    "ErrImagePull": reasons.IMAGE_PULL_FAILED,
+    "ImagePullBackOff": reasons.IMAGE_PULL_FAILED,
+    "ErrImageNeverPull": reasons.IMAGE_PULL_FAILED,
+    "InvalidImageName": reasons.IMAGE_PULL_FAILED,
+    "ImageInspectError": reasons.IMAGE_PULL_FAILED,
+    "RegistryUnavailable": reasons.IMAGE_PULL_FAILED,
+    "SignatureValidationFailed": reasons.IMAGE_PULL_FAILED,
+    "CrashLoopBackOff": reasons.CRASH_LOOP,
+    "CreateContainerConfigError": reasons.CONTAINER_CANNOT_START,
+    "CreateContainerError": reasons.CONTAINER_CANNOT_START,
+    "RunContainerError": reasons.CONTAINER_CANNOT_START,
+    "CreateContainerNamespaceError": reasons.CONTAINER_CANNOT_START,
+    "PreCreateHookError": reasons.CONTAINER_CANNOT_START,
+    "PreStartHookError": reasons.CONTAINER_CANNOT_START,
+    "PostStartHookError": reasons.CONTAINER_CANNOT_START,
 }
 _ADMISSION = ("PodSecurity", "admission webhook", "ValidatingAdmissionPolicy", "security context constraint")
 _LIMITS = ("exceeded quota", "failed quota", " usage per ", " ratio per ", " limit of ")  # ResourceQuota and LimitRange
@@ -249,16 +250,16 @@ def find_stranded(pods: Sequence[PodView], now: datetime) -> Problem | None:
         return None
     command = f"kubectl taint node {stranded.node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
     text = f"{stranded.name} does not stop; start {stranded.node}, or make sure it is off and run: {command}"
-    return Problem("NodeUnreachable", text)
+    return Problem(reasons.NODE_UNREACHABLE, text)
 
 
 def explain_refusal(message: str) -> Problem:
     """Return the reason for a message with which the API server refused an object."""
     if any(each in message for each in _ADMISSION):
-        return Problem("AdmissionRefused", message)
+        return Problem(reasons.ADMISSION_REFUSED, message)
     if any(each in message for each in _LIMITS):
-        return Problem("QuotaExceeded", message)
-    return Problem("NotCreated", message)
+        return Problem(reasons.QUOTA_EXCEEDED, message)
+    return Problem(reasons.NOT_CREATED, message)
 
 
 def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> Problem | None:
@@ -267,13 +268,13 @@ def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> P
     scheduled, disruption = conditions.get("PodScheduled", {}), conditions.get("DisruptionTarget", {})
     # The node controller marks the pods of a silent node as not ready; only a kubelet reports on their containers.
     readiness = [conditions.get(kind, {}).get("status") for kind in ("Ready", "ContainersReady")]
-    if reason == "NodeLost" or phase == "Unknown" or (phase == "Running" and readiness == ["False", "True"]):
-        return Problem("NodeLost", message or f"the node of {name} does not respond")
-    if reason == "Evicted":
-        return Problem("Evicted", message or f"{name} was evicted")
+    if reason == reasons.NODE_LOST or phase == "Unknown" or (phase == "Running" and readiness == ["False", "True"]):
+        return Problem(reasons.NODE_LOST, message or f"the node of {name} does not respond")
+    if reason == reasons.EVICTED:
+        return Problem(reasons.EVICTED, message or f"{name} was evicted")
     if disruption.get("status") == "True":
-        return Problem("Evicted", f"{name}: {disruption.get('message') or disruption.get('reason')}")
-    if phase == "Pending" and scheduled.get("reason") == "Unschedulable":
+        return Problem(reasons.EVICTED, f"{name}: {disruption.get('message') or disruption.get('reason')}")
+    if phase == "Pending" and scheduled.get("reason") == reasons.UNSCHEDULABLE:
         return _unschedulable(name, scheduled.get("message", ""))
     containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
     states = [each.get("state") or {} for each in containers]
@@ -283,21 +284,21 @@ def _pod_problem(name: str, status: Mapping[str, Any], *, is_private: bool) -> P
     for waiting in (state["waiting"] for state in states if "waiting" in state):
         if waiting.get("reason") in _WAITING:
             return Problem(_WAITING[waiting["reason"]], f"{name}: {waiting.get('message') or waiting['reason']}")
-    return Problem("PodFailed", message or reason or f"{name} failed") if phase == "Failed" else None
+    return Problem(reasons.POD_FAILED, message or reason or f"{name} failed") if phase == "Failed" else None
 
 
 def _unschedulable(name: str, message: str) -> Problem:
     if any(words in message.lower() for words in _VOLUMES):
-        return Problem("VolumePending", f"{name}: {message}")
+        return Problem(reasons.VOLUME_PENDING, f"{name}: {message}")
     if any("/" in part.partition(" ")[0] for part in message.split("Insufficient ")[1:]):
         # A resource with a domain comes from a device plugin, and our pods request only GPUs from those.
-        return Problem("GpuUnschedulable", f"{name}: {message}")
-    return Problem("Unschedulable", f"{name}: {message}")
+        return Problem(reasons.GPU_UNSCHEDULABLE, f"{name}: {message}")
+    return Problem(reasons.UNSCHEDULABLE, f"{name}: {message}")
 
 
 def _termination_problem(name: str, ended: Mapping[str, Any], *, is_private: bool) -> Problem:
     if ended.get("reason") == "OOMKilled":
-        return Problem("OutOfMemory", f"{name} used more memory than its limit")
+        return Problem(reasons.OUT_OF_MEMORY, f"{name} used more memory than its limit")
     message = ended.get("message", "").strip()
     known, _, detail = message.partition(": ")
     if is_private:
@@ -305,7 +306,7 @@ def _termination_problem(name: str, ended: Mapping[str, Any], *, is_private: boo
     if known in tuple(Reason):
         return Problem(known, detail[:2048] or describe(Reason(known)))
     last = message.splitlines()[-1][:512] if message else ended.get("reason")
-    return Problem("ContainerFailed", f"{name} ended with exit code {ended['exitCode']}: {last}")
+    return Problem(reasons.CONTAINER_FAILED, f"{name} ended with exit code {ended['exitCode']}: {last}")
 
 
 TMP = "/tmp"  # noqa: S108 a volume of the pod

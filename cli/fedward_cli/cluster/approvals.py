@@ -13,9 +13,8 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl, Object, find, kubectl, listed, within
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
-from fedward_operator.conditions.values import DECLINED
 from fedward_operator.diagnosis import printable
 from fedward_operator.naming import (
     APPROVED,
@@ -66,7 +65,7 @@ def pending_jobs(namespace: str | None, run: Kubectl = kubectl) -> list[Request]
     return [
         _job_request(job)
         for job, condition in zip(found, admitted, strict=True)
-        if condition.get("reason") == "ApprovalPending"
+        if condition.get("reason") == reasons.APPROVAL_PENDING
     ]
 
 
@@ -135,7 +134,7 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
     while time.monotonic() < gives_up_at:
         found = find(run, SITE_JOBS, request.name, namespace)
         admitted = conditions.find(((found or {}).get("status") or {}).get("conditions") or (), "Admitted") or {}
-        if found is None or admitted.get("reason") == DECLINED:
+        if found is None or admitted.get("reason") == reasons.DECLINED:
             return
         time.sleep(0.5)
     raise ClusterError(
@@ -183,7 +182,7 @@ def approve_site(request: Request, run: Kubectl = kubectl) -> None:
     condition = {
         "type": "Approved",
         "status": "True",
-        "reason": "ApprovedByPerson",
+        "reason": reasons.APPROVED_BY_PERSON,
         "message": "approved with fedward approve site",
         "lastUpdateTime": conditions.show_time(datetime.now(UTC)),
     }

@@ -31,7 +31,7 @@ from fedward_cli.observation.outcome import Ending, State, write_ended_job
 from fedward_cli.records import Problem, read_closed, read_rounds
 from fedward_cli.tracking.points import TensorBoard
 from fedward_cli.tracking.track import SETTINGS
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.hub import cautions
 from fedward_operator.hub.backup import job_uid
 from fedward_operator.pods import TMP, mount, restricted_container, restricted_pod, view_pod
@@ -175,7 +175,7 @@ def _write(folder: Folder, job: Object, state: State) -> Path:
     created = conditions.read_time(job["metadata"]["creationTimestamp"])
     failure = Problem(reason=failed.get("reason", "Unknown"), detail=failed.get("message", ""))
     doubts = conditions.find(status.get("conditions") or (), cautions.CONDITION)
-    problems = (Problem(reason=cautions.REASON, detail=doubts.get("message", "")),) if doubts else ()
+    problems = (Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", "")),) if doubts else ()
     finished = conditions.read_time(status.get("completionTime"))
     ending = Ending(state, finished, failure if state == "Failed" else None, problems)
     history, model = folder.run / HISTORY, folder.run / MODEL

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from fedward_cli.cluster.kubectl import Kubectl, Object, listed
 from fedward_cli.jobs import yaml_text
+from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.diagnosis import Level, ObjectProblem
 from fedward_protocol.datasets import comparison
@@ -39,7 +40,7 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
     wanted = next((each["spec"] for each in documents if each["metadata"]["name"] == name), None)
     if wanted is None:
         message = f"the values of the release {release} have no policy, but this one of earlier values is in force"
-        return ObjectProblem(Level.WARNING, subject, "PolicyDiffers", message, command)
+        return ObjectProblem(Level.WARNING, subject, reasons.POLICY_DIFFERS, message, command)
     try:
         specs = [SitePolicySpec.model_validate(each) for each in (policy["spec"], wanted)]
     except ValidationError as error:
@@ -52,7 +53,7 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
     message = (
         f"the policy in force is not the one in the values of {release}: {comparison.listed(differences, 8, '; ')}"
     )
-    return ObjectProblem(Level.ERROR, subject, "PolicyDiffers", message, command)
+    return ObjectProblem(Level.ERROR, subject, reasons.POLICY_DIFFERS, message, command)
 
 
 def _deployed_documents(release: str, namespace: str, run: Kubectl) -> list[Object]:

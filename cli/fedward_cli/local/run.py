@@ -54,7 +54,7 @@ from fedward_cli.tasks import commands_for, commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
-from fedward_operator.hub import cautions
+from fedward_operator import reasons
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, describe
@@ -289,7 +289,7 @@ class _Run:
             return self._write(Ending("Failed", datetime.now(UTC), failure, problems))
         problems += tuple(unchanged.of_sites(self.folder, plan.sites, self.history.closed))
         problems += tuple(self._first_model_problems())
-        problems += tuple(Problem(reason=cautions.REASON, detail=each) for each in self.job.cautions(plan))
+        problems += tuple(Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=each) for each in self.job.cautions(plan))
         problems += tuple(consequences(self.folder, plan))
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)

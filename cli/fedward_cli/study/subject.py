@@ -21,7 +21,7 @@ from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.jobs.traffic import traffic
 from fedward_cli.local.plan import create_first_model
 from fedward_cli.local.processes import check_trainer_installed
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec
 from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
 from fedward_operator.site.admission import approval_digest, violates_privacy
@@ -157,7 +157,7 @@ def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str
         return f"declined by {job.decliner}" + (f": {job.decline_reason}" if job.decline_reason else "")
     if job.approver and job.approved == approval_digest(spec):
         return f"approved by {job.approver}"
-    if admitted.get("reason") == "ApprovalPending":
+    if admitted.get("reason") == reasons.APPROVAL_PENDING:
         return "waits for your approval"
     states = {"True": "admitted by your policy without an approval", "False": "rejected by your policy"}
     return states.get(admitted.get("status", ""), "not decided yet")

@@ -7,10 +7,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-_LONGEST = 8192
+from fedward_operator import reasons
 
-DECLINED = "Declined"
-"""The reason of a SiteJob that a person at the hospital has refused."""
+_LONGEST = 8192
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +60,7 @@ def holds(conditions: Iterable[Mapping[str, Any]], kind: str) -> bool:
 def is_admitted(conditions: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether a SiteJob's hospital would run it, now or in its next window."""
     admitted = find(conditions, "Admitted") or {}
-    return admitted.get("status") == "True" or admitted.get("reason") == "OutsideWindow"
+    return admitted.get("status") == "True" or admitted.get("reason") == reasons.OUTSIDE_WINDOW
 
 
 def find_outcome(conditions: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:

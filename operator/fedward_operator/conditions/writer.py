@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from fedward_operator import reasons
 from fedward_operator.conditions.values import find, show_time
 from fedward_operator.kube.kinds import EVENT, Kind
 
@@ -24,16 +25,16 @@ _CHECK_AGAIN_S = 1.0
 
 _REPORTED = ("Admitted", "Running", "Degraded", "Tracked")
 _EXPECTED = (
-    "Completed",
-    "Suspended",
-    "Starting",
-    "WaitingForSites",
-    "WaitingForRelease",
-    "WaitingForTurn",
-    "Yielded",
-    "Queued",
+    reasons.COMPLETED,
+    reasons.SUSPENDED,
+    reasons.STARTING,
+    reasons.WAITING_FOR_SITES,
+    reasons.WAITING_FOR_RELEASE,
+    reasons.WAITING_FOR_TURN,
+    reasons.YIELDED,
+    reasons.QUEUED,
 )
-_IN_A_ROUND = ("Training", "Aggregating")
+_IN_A_ROUND = (reasons.TRAINING, reasons.AGGREGATING)
 """A job alternates between these in every round, which is not worth an Event."""
 
 

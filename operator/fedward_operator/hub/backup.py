@@ -13,7 +13,7 @@ from typing import Any
 
 from pydantic import ConfigDict, Field, ValidationError
 
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import Resource
 from fedward_operator.api.job import MUTABLE, FederatedJobStatus
 from fedward_operator.hub import cautions
@@ -63,7 +63,8 @@ def record_of(job: Object, uid: str) -> str | None:
     kept = {name: status[name] for name in (*_ALWAYS, *(_AT_THE_END if has_ended else ())) if name in status}
     kept["conditions"] = [each for each in current if each["type"] in _LASTING and each["status"] == "True"]
     kept["sites"] = [
-        {"name": site["name"], "state": site["state"] if has_ended else "Pending"} for site in status.get("sites") or ()
+        {"name": site["name"], "state": site["state"] if has_ended else reasons.PENDING}
+        for site in status.get("sites") or ()
     ]
     if has_ended and "score" in status:
         kept["metrics"] = {name: value for name, value in status["metrics"].items() if value == status["score"]}

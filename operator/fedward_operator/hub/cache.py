@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions, naming, pods
+from fedward_operator import conditions, naming, pods, reasons
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.api.turn import Turn, read_turn
 from fedward_operator.hub.backup import job_uid
@@ -165,7 +165,7 @@ class HubSiteJobView:
 
     @property
     def ended(self) -> bool:
-        return self.answered == self.attempt and self.state in ("Completed", "Failed")
+        return self.answered == self.attempt and self.state in (reasons.COMPLETED, reasons.FAILED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -244,7 +244,7 @@ def view_site_job(item: Mapping[str, Any]) -> HubSiteJobView:
         address=spec["aggregator"]["address"],
         deleting="deletionTimestamp" in metadata,
         answered=status.get("attempt", 0),
-        state=status.get("state", "Pending"),
+        state=status.get("state", reasons.PENDING),
         reason=running.get("reason", ""),
         message=status.get("message", ""),
         admitted=conditions.is_admitted(status.get("conditions") or ()),

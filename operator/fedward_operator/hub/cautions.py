@@ -13,7 +13,6 @@ from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
 
 CONDITION = "SettingsChecked"
-REASON = "SettingsDoubtful"
 
 
 def cautions(

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
-from fedward_operator import naming
+from fedward_operator import naming, reasons
 from fedward_operator.conditions import show_time
 from fedward_operator.hub.authority_secret import read_authority
 from fedward_operator.hub.cache import HubCaches, SigningRequest, SiteView, view_site
@@ -194,13 +194,13 @@ class SigningReconciler:
         verdict = judge(request, view_site(found) if found else None, self._authority.federation)
         if isinstance(verdict, Deny):
             _log.warning("certificate denied", extra={"request": name, "reason": verdict.message})
-            await self._set_condition(request, "Denied", "NotEntitled", verdict.message)
+            await self._set_condition(request, "Denied", reasons.NOT_ENTITLED, verdict.message)
         elif isinstance(verdict, Sign):
             await self._sign(request, site, verdict)
 
     async def _sign(self, request: SigningRequest, site: str, verdict: Sign) -> None:
         if not request.approved:
-            await self._set_condition(request, "Approved", "Invited", f"{site} is invited to the federation")
+            await self._set_condition(request, "Approved", reasons.INVITED, f"{site} is invited to the federation")
         if verdict.joins:
             # The site's permissions are bound to this account. Renewals never create it again after a revocation.
             metadata = {"namespace": naming.site_namespace(site), "name": naming.MEMBER}

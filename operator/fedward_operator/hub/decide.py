@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import (
     quorum_of,
 )
@@ -70,7 +70,7 @@ def decide(seen: Observed) -> Decision:
         if not repeats:
             return ended
     if seen.spec.suspend:
-        why = Problem("Suspended", "spec.suspend is true; set it to false to resume from the last checkpoint")
+        why = Problem(reasons.SUSPENDED, "spec.suspend is true; set it to false to resume from the last checkpoint")
         return Decision(Stage.SUSPENDED, attempt, why)
     reached = _attempt_reached(seen, attempt)
     return _run(seen, reached, resumes=repeats or reached > attempt or conditions.holds(before, "Suspended"))
@@ -97,7 +97,7 @@ def _run(seen: Observed, attempt: int, *, resumes: bool) -> Decision:
     next_attempt = attempt + 1 if resumes or attempt == 0 else attempt
     if left is not None and left <= 0:
         text = f"the job ran longer than activeDeadlineSeconds ({limit} s)"
-        return Decision(Stage.FAILED, next_attempt, Problem("DeadlineExceeded", text))
+        return Decision(Stage.FAILED, next_attempt, Problem(reasons.DEADLINE_EXCEEDED, text))
     if seen.aggregator is None and started is None and (missing := _missing_sites(seen)) is not None:
         return Decision(Stage.WAITING, next_attempt if resumes else attempt, missing)
     why = seen.refused or find_stranded(seen.pods, seen.now) or diagnose(seen.pods, seen.not_created)
@@ -111,7 +111,7 @@ def _empty_volume(seen: Observed) -> Problem | None:
     if seen.progress is None or seen.progress.HasField("latest") or "model" not in seen.status:
         return None
     text = f"the aggregator's volume has no journal; restore its files and delete the aggregator's pod. {START_OVER}"
-    return Problem("VolumeMissing", text)
+    return Problem(reasons.VOLUME_MISSING, text)
 
 
 def _ended(seen: Observed, job: JobView) -> Decision:
@@ -120,15 +120,15 @@ def _ended(seen: Observed, job: JobView) -> Decision:
     if job.complete:
         message = "every round is trained" if seen.rounds else "the model is evaluated"
         text = progress.ended_early if progress and progress.ended_early else message
-        return Decision(Stage.COMPLETED, job.attempt, Problem("Completed", text))
+        return Decision(Stage.COMPLETED, job.attempt, Problem(reasons.COMPLETED, text))
     if progress is not None and progress.HasField("failure"):
         return Decision(Stage.FAILED, job.attempt, Problem(progress.failure.reason, progress.failure.message))
     reason, message = job.failed or ("", "")
     pod = diagnose(seen.pods, seen.not_created)
-    if pod is not None and reason == "PodFailurePolicy":
+    if pod is not None and reason == reasons.POD_FAILURE_POLICY:
         return Decision(Stage.FAILED, job.attempt, pod)
     text = f"{message}; {pod.reason}: {pod.message}" if pod else message
-    return Decision(Stage.FAILED, job.attempt, Problem(reason or "BackoffLimitExceeded", text))
+    return Decision(Stage.FAILED, job.attempt, Problem(reason or reasons.BACKOFF_LIMIT_EXCEEDED, text))
 
 
 def _finished(seen: Observed, stage: Stage, why: Problem) -> Decision:
@@ -168,4 +168,4 @@ def _missing_sites(seen: Observed) -> Problem | None:
     if len(sites) - len(absent) >= quorum:
         return None
     count = f"{len(sites) - len(absent)} of {len(sites)} sites are connected and the quorum is {quorum}"
-    return Problem("WaitingForSites", f"{count}; not connected: {', '.join(absent)}"[:2048])
+    return Problem(reasons.WAITING_FOR_SITES, f"{count}; not connected: {', '.join(absent)}"[:2048])

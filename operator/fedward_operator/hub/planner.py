@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
 from fedward_autoconfig.inheritance import EarlierModel
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata
 from fedward_operator.api.job import (
     LONGEST_CHOICE,
@@ -91,7 +91,7 @@ class Planner:
             return replace(known, lost=found)
         if _digest(found["plan.json"]) != known.digest:
             text = f'the ConfigMap "{naming.plan(owner.name)}" holds another plan than the job began with; delete it'
-            return replace(known, lost=Problem("PlanLost", text))
+            return replace(known, lost=Problem(reasons.PLAN_LOST, text))
         return replace(known, text=found["plan.json"])
 
     async def text(self, owner: Owner, plan: PlanReference) -> str:
@@ -115,7 +115,7 @@ class Planner:
         if found is None:
             return None
         if (found["metadata"].get("labels") or {}).get(naming.LABEL_UID) != owner.uid:
-            return Problem("NameTaken", f'the ConfigMap "{name}" belongs to something else; delete or rename it')
+            return Problem(reasons.NAME_TAKEN, f'the ConfigMap "{name}" belongs to something else; delete or rename it')
         self._stored[owner.key] = found["metadata"]["uid"], _digest(found["data"]["plan.json"])
         return dict(found["data"])
 
@@ -134,7 +134,7 @@ class Planner:
             text = None if isinstance(made, Problem) else made["plan.json"]
         if text is None or _digest(text) != known.digest:
             message = f'the ConfigMap "{naming.plan(owner.name)}" was deleted, and what it was made from has changed'
-            return replace(known, lost=Problem("PlanLost", message))
+            return replace(known, lost=Problem(reasons.PLAN_LOST, message))
         await self._store(owner, spec, {"plan.json": text})
         return replace(known, text=text)
 
@@ -169,7 +169,7 @@ class Planner:
             job, choices = configured(job, shared.statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
             plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
         except UnresolvableError as error:
-            return Problem("SpecInvalid", str(error)[:2048])
+            return Problem(reasons.SPEC_INVALID, str(error)[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
         files = {"plan.json": plan.model_copy(update={"active_deadline_s": None}).canonical().decode()}
         if choices:
@@ -199,9 +199,11 @@ class Planner:
         status = view.read()["status"] if view else {}
         if conditions.find_outcome(status.get("conditions") or ()) is None:
             how = "has not ended yet" if view else "does not exist in this namespace"
-            return Problem("InitialModelMissing", f'the job "{source.job}", whose model this one starts from, {how}')
+            return Problem(
+                reasons.INITIAL_MODEL_MISSING, f'the job "{source.job}", whose model this one starts from, {how}'
+            )
         digest = source.sha256 or (status.get("model") or {}).get("sha256")
-        return digest or Problem("InitialModelMissing", f'the job "{source.job}" ended without a model')
+        return digest or Problem(reasons.INITIAL_MODEL_MISSING, f'the job "{source.job}" ended without a model')
 
     async def _earlier_model(self, owner: Owner, spec: FederatedJobSpec, digest: str | None) -> EarlierModel | None:
         """Find the job that delivered the initial weights: the one that is named, or one with their SHA-256.

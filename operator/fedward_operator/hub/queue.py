@@ -11,10 +11,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import quorum_of
 from fedward_operator.api.turn import Demand, Turn
-from fedward_operator.conditions.values import DECLINED
 from fedward_operator.hub.observed import Observed
 from fedward_operator.pods import Problem
 from fedward_protocol.plan.evaluation import training_sites
@@ -88,13 +87,13 @@ def _has_admitted(seen: Observed, site: str) -> bool:
 
 def _has_failed(seen: Observed, site: str) -> bool:
     part = seen.site_jobs.get(site)
-    return site in seen.revoked or (part is not None and part.ended and part.state == "Failed")
+    return site in seen.revoked or (part is not None and part.ended and part.state == reasons.FAILED)
 
 
 def _is_replaceable(seen: Observed, site: str) -> bool:
     """Return whether a site asks about a trainer on an unreachable node, and that trainer is not connected."""
     part = seen.site_jobs.get(site)
-    if part is None or part.state != "NodeUnreachable" or seen.progress is None:
+    if part is None or part.state != reasons.NODE_UNREACHABLE or seen.progress is None:
         return False
     return any(each.name == site and each.state in ("Lost", "Absent") for each in seen.progress.sites)
 
@@ -119,8 +118,8 @@ def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> dat
     # A site's operator and its trainer connect separately, and either one shows that the site is there.
     attending = {site.name for site in seen.progress.sites if site.state == "Training"} if seen.progress else set()
     parts = [seen.site_jobs[site] for site in admitting if seen.connected.get(site) or site in attending]
-    ready = sum(part.state in ("Training", "Completed") or part.reason == "Yielded" for part in parts)
-    starting = sum(part.state == "Starting" or part.reason == "WaitingForRelease" for part in parts)
+    ready = sum(part.state in (reasons.TRAINING, reasons.COMPLETED) or part.reason == reasons.YIELDED for part in parts)
+    starting = sum(part.state == reasons.STARTING or part.reason == reasons.WAITING_FOR_RELEASE for part in parts)
     if ready >= quorum:
         return None
     # A trainer that starts may never run, so it neither begins nor ends a stall.
@@ -130,19 +129,23 @@ def _stalled_since(seen: Observed, admitting: Sequence[str], quorum: int) -> dat
 def _waits_for(seen: Observed, training: Sequence[str], admitting: Sequence[str], quorum: int) -> Problem | None:
     failed = [site for site in training if _has_failed(seen, site)]
     if len(training) - len(failed) < quorum:
-        return Problem("WaitingForRepair", f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}")
-    answered = {site: part for site, part in seen.site_jobs.items() if site in training and part.state != "Pending"}
+        return Problem(
+            reasons.WAITING_FOR_REPAIR, f"the quorum is {quorum}, and these sites have failed: {', '.join(failed)}"
+        )
+    answered = {
+        site: part for site, part in seen.site_jobs.items() if site in training and part.state != reasons.PENDING
+    }
     against = [f"{site} ({part.reason})" for site, part in answered.items() if site not in admitting]
     if len(admitting) < quorum and against:
         count = f"{len(admitting)} of {len(training)} sites have admitted the job and the quorum is {quorum}"
-        declined = [site for site, part in answered.items() if part.reason == DECLINED]
+        declined = [site for site, part in answered.items() if part.reason == reasons.DECLINED]
         if declined and len(training) - len({*declined, *failed}) < quorum:
             text = f"the job cannot reach its quorum of {quorum}, because it was declined by {', '.join(declined)}"
-            return Problem("WaitingForAdmission", text)
-        return Problem("WaitingForAdmission", f"{count}; waiting for {', '.join(against)}")
+            return Problem(reasons.WAITING_FOR_ADMISSION, text)
+        return Problem(reasons.WAITING_FOR_ADMISSION, f"{count}; waiting for {', '.join(against)}")
     places = [
         f"place {part.position} in the queue of {site}" if part.position else f"in the queue of {site}"
         for site, part in answered.items()
-        if part.position or part.reason == "WaitingForTurn"  # a site of 0.2 reports no place
+        if part.position or part.reason == reasons.WAITING_FOR_TURN  # a site of 0.2 reports no place
     ]
-    return Problem("WaitingForTurn", "; ".join(places)) if places else None
+    return Problem(reasons.WAITING_FOR_TURN, "; ".join(places)) if places else None

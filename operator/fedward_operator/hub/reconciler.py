@@ -12,7 +12,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_operator import naming
+from fedward_operator import naming, reasons
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
@@ -212,7 +212,9 @@ class HubReconciler:
             elif decision.stage is Stage.RUNNING:
                 claim = self._caches.claims.get((owner.namespace, naming.aggregator(owner.name)))
                 if claim is not None and claim.owner != owner.uid:
-                    return Problem("VolumePending", "the volume of a deleted job with this name is being deleted")
+                    return Problem(
+                        reasons.VOLUME_PENDING, "the volume of a deleted job with this name is being deleted"
+                    )
                 has_journal = "model" in job["status"] or (owner.restored_uid and job["status"]["attempt"])
                 if has_journal and (claim is None or claim.deleting):
                     return _missing_claim(owner)
@@ -372,12 +374,12 @@ def _missing_claim(owner: Owner) -> Problem:
     text = (
         f'the claim "{naming.aggregator(owner.name)}" with the journal is missing; restore it with the labels {labels}'
     )
-    return Problem("VolumeMissing", f"{text}. {START_OVER}")
+    return Problem(reasons.VOLUME_MISSING, f"{text}. {START_OVER}")
 
 
 def _explain(error: ApiError) -> Problem:
     if error.is_gone:
-        return Problem("SiteNamespaceMissing", f"{error.message}; invite the site, or leave it out of the job")
+        return Problem(reasons.SITE_NAMESPACE_MISSING, f"{error.message}; invite the site, or leave it out of the job")
     if error.code == 403 and "exceeded quota" not in error.message and "User" in error.message:
-        return Problem("OperatorForbidden", error.message)
+        return Problem(reasons.OPERATOR_FORBIDDEN, error.message)
     return explain_refusal(error.message)

@@ -7,7 +7,7 @@ from datetime import datetime
 from importlib.metadata import version
 from typing import Any
 
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.site import FederatedSiteStatus
 from fedward_operator.conditions import Finding
 from fedward_operator.hub.cache import HEARTBEAT_TIMEOUT, Heartbeat, HubCaches, SiteView
@@ -20,13 +20,13 @@ _VERSION = version("fedward")
 
 def site_status(site: SiteView, heartbeat: Heartbeat | None, now: datetime) -> dict[str, Any]:
     if site.revoked:
-        finding = Finding("Connected", False, "Revoked", "the site was removed from the federation")
+        finding = Finding("Connected", False, reasons.REVOKED, "the site was removed from the federation")
     elif heartbeat is None:
-        finding = Finding("Connected", False, "NeverConnected", "no heartbeat has been received yet")
+        finding = Finding("Connected", False, reasons.NEVER_CONNECTED, "no heartbeat has been received yet")
     elif now - heartbeat.renewed_at > HEARTBEAT_TIMEOUT:
-        finding = Finding("Connected", False, "HeartbeatMissed", "heartbeats have stopped")
+        finding = Finding("Connected", False, reasons.HEARTBEAT_MISSED, "heartbeats have stopped")
     else:
-        finding = Finding("Connected", True, "Connected")
+        finding = Finding("Connected", True, reasons.CONNECTED)
     offer = heartbeat.offer.model_dump(by_alias=True) if heartbeat else {}
     document = offer | {
         "cases": offer.get("cases") or None,  # the API server may drop an empty map

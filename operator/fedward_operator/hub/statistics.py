@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pydantic import TypeAdapter, ValidationError
 
 from fedward_autoconfig.channels import are_shared
+from fedward_operator import reasons
 from fedward_operator.api.site import PublishedDataset
 from fedward_operator.hub.cache import Heartbeat
 from fedward_operator.pods import Problem
@@ -35,7 +36,7 @@ class SharedData:
         for site, remedy in self.remedies.items():
             sites_by_remedy.setdefault(remedy, []).append(site)
         texts = "; ".join(f"{', '.join(sites)}: {remedy}" for remedy, sites in sites_by_remedy.items())
-        return Problem("StatisticsMissing", f"model.auto waits for the statistics of every site. {texts}")
+        return Problem(reasons.STATISTICS_MISSING, f"model.auto waits for the statistics of every site. {texts}")
 
     def summary(
         self, *, resamples: bool, resizes: bool = False, targets: Collection[str] = (), channels: Sequence[str] = ()

@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import (
     COUNTS,
     MOST_JOB_METRICS,
@@ -35,12 +35,26 @@ from fedward_protocol.scores.shown_metrics import IN_A_STATUS, most_important
 from fedward_protocol.tasks import TASKS, task_of_job
 from fedward_protocol.wire import federation_pb2 as pb
 
-_UNAVAILABLE = ("Refused", "Failed", "Lost", "Offline")
-_HEALTHY = ("Pending", "Waiting", "Queued", "Starting", "Suspended", "Completed", *TAKES_PART)
+_UNAVAILABLE = {
+    "Refused": reasons.SITE_REFUSED,
+    "Failed": reasons.SITE_FAILED,
+    "Lost": reasons.SITE_LOST,
+    "Offline": reasons.SITE_OFFLINE,
+}
+"""States of a site that cannot take part, each with the job's reason if the site gives none."""
+_HEALTHY = (
+    reasons.PENDING,
+    reasons.WAITING,
+    reasons.QUEUED,
+    reasons.STARTING,
+    reasons.SUSPENDED,
+    reasons.COMPLETED,
+    *TAKES_PART,
+)
 """Site states that need no attention; any other one is the reason why its trainer does not run."""
-NOT_OFFERED = "HubDoesNotTrack"
-LOGGED = "Logged"
-NOT_LOGGED = "NotLogged"
+NOT_OFFERED = reasons.HUB_DOES_NOT_TRACK
+LOGGED = reasons.LOGGED
+NOT_LOGGED = reasons.NOT_LOGGED
 """Reasons of the condition `Tracked` that no longer change once the job has ended."""
 _LOG_BY_HAND = "fedward report JOB, then fedward track FOLDER, logs it from your machine"
 
@@ -61,14 +75,14 @@ def tracked_condition(
     if tracker.refused is not None:
         return Finding("Tracked", False, tracker.refused.reason, tracker.refused.message)
     if not ended:
-        return Finding("Tracked", None, "JobNotFinished", f"{server} receives the run when the job has ended")
+        return Finding("Tracked", None, reasons.JOB_NOT_FINISHED, f"{server} receives the run when the job has ended")
     job = tracker.job
     if job is not None and job.complete:
         return Finding("Tracked", True, LOGGED, f"{server} has everything")
     if job is not None and job.failed is not None:
         return Finding("Tracked", False, NOT_LOGGED, f"{server}: {job.failed[1]}; {_LOG_BY_HAND}")
     where = f"; kubectl logs -n {job.namespace} job/{job.name} shows problems" if job else ""
-    return Finding("Tracked", None, "Logging", f"the run is being logged to {server}{where}")
+    return Finding("Tracked", None, reasons.LOGGING, f"the run is being logged to {server}{where}")
 
 
 def is_tracking_settled(status: Mapping[str, Any]) -> bool:
@@ -187,17 +201,17 @@ def invalid_status(job: Manifest, error: ValidationError, now: datetime) -> Stat
     """Return the status of a job whose spec is invalid; its other conditions stay."""
     first = error.errors()[0]
     field = ".".join(str(part) for part in ("spec", *first["loc"]))
-    finding = Finding("Admitted", False, "SpecInvalid", f"{field}: {first['msg']}")
+    finding = Finding("Admitted", False, reasons.SPEC_INVALID, f"{field}: {first['msg']}")
     generation = job["metadata"].get("generation", 0)
     before = job["status"].get("conditions") or []
     joined = conditions.join(before, [finding], generation, now)
     joined += [each for each in before if each["type"] != finding.type]
-    return {**job["status"], "state": "SpecInvalid", "observedGeneration": generation, "conditions": joined}
+    return {**job["status"], "state": reasons.SPEC_INVALID, "observedGeneration": generation, "conditions": joined}
 
 
 def _state(seen: Observed, decision: Decision, standing: Standing) -> str:
     if decision.stage is Stage.WAITING:
-        return "WaitingForSites"
+        return reasons.WAITING_FOR_SITES
     if decision.stage is not Stage.RUNNING:
         return decision.stage.name.capitalize()
     if decision.why is not None:
@@ -205,8 +219,8 @@ def _state(seen: Observed, decision: Decision, standing: Standing) -> str:
     if standing.waits_for is not None:
         return standing.waits_for.reason
     if seen.progress is None:
-        return "Starting"
-    return "WaitingForQuorum" if seen.progress.state == "Waiting" else seen.progress.state
+        return reasons.STARTING
+    return reasons.WAITING_FOR_QUORUM if seen.progress.state == "Waiting" else seen.progress.state
 
 
 def _count(sites: Sequence[Status], stage: Stage) -> int:
@@ -242,31 +256,33 @@ def _site_state(
     revoked = before.get("reason") == Reason.SITE_REVOKED if stage in ENDED else name in seen.revoked
     if dismissed or revoked:
         pending = "; the aggregator has not confirmed it yet" if stage is Stage.RUNNING and not dismissed else ""
-        return "Failed", Reason.SITE_REVOKED.value, describe(Reason.SITE_REVOKED) + pending
-    state, reason, message = "Pending", "", ""
+        return reasons.FAILED, Reason.SITE_REVOKED.value, describe(Reason.SITE_REVOKED) + pending
+    state, reason, message = reasons.PENDING, "", ""
     site_job = seen.site_jobs.get(name)
     if site_job is not None and site_job.answered == site_job.attempt:
         state, reason, message = site_job.state, site_job.reason, site_job.message
     # The aggregator reports a trainer that gave up its slot as lost; the hospital's reason is more exact.
     has_no_slot = (
-        state in ("Waiting", "Queued", "NodeUnreachable") and progress is not None and progress.state == "Lost"
+        state in (reasons.WAITING, reasons.QUEUED, reasons.NODE_UNREACHABLE)
+        and progress is not None
+        and progress.state == "Lost"
     )
     is_known = progress is not None and progress.state != "Absent" and not has_no_slot
     if stage is Stage.RUNNING and progress and is_known and state not in _UNAVAILABLE:
         state, reason = progress.state, progress.reason
-    elif progress is None and before and stage in ENDED and state == "Pending":
+    elif progress is None and before and stage in ENDED and state == reasons.PENDING:
         state = before["state"]
     if stage in (Stage.RUNNING, Stage.WAITING) and not seen.connected.get(name) and state not in TAKES_PART:
-        state, reason, message = "Offline", "SiteOffline", "the site sends no heartbeats"
+        state, reason, message = "Offline", reasons.SITE_OFFLINE, "the site sends no heartbeats"
     return state, reason, message
 
 
 def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Sequence[Status]) -> Iterator[Finding]:
     stage, why = decision.stage, decision.why
     if seen.sites is not None:
-        yield Finding("Admitted", True, "Planned", f"the plan is made for {len(seen.sites)} sites")
+        yield Finding("Admitted", True, reasons.PLANNED, f"the plan is made for {len(seen.sites)} sites")
     else:
-        yield Finding("Admitted", False, why.reason if why else "Unplanned", why.message if why else "")
+        yield Finding("Admitted", False, why.reason if why else reasons.UNPLANNED, why.message if why else "")
     message = _explain(seen, why or standing.waits_for) + _note_on_score(seen)
     if warning := unused_gpus_warning(seen.spec):
         message += f"; warning: {warning}"
@@ -275,18 +291,18 @@ def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Seq
     yield _degraded(stage, why if stage is Stage.RUNNING else seen.refused, sites)
     outcome = why or Problem(stage.name.capitalize(), "")
     for final, kind, otherwise in (
-        (Stage.COMPLETED, "Completed", "NotFinished"),
-        (Stage.FAILED, "Failed", "NotFailed"),
-        (Stage.SUSPENDED, "Suspended", "NotSuspended"),
+        (Stage.COMPLETED, "Completed", reasons.NOT_FINISHED),
+        (Stage.FAILED, "Failed", reasons.NOT_FAILED),
+        (Stage.SUSPENDED, "Suspended", reasons.NOT_SUSPENDED),
     ):
         if stage is final:
             yield Finding(kind, True, outcome.reason if stage is Stage.FAILED else kind, outcome.message)
         else:
             yield Finding(kind, False, otherwise)
     if (warnings := seen.notes.warnings) is not None:
-        yield Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", warnings)
+        yield Finding("DatasetsValid", True, reasons.WARNINGS_FOUND if warnings else reasons.NOTHING_WRONG, warnings)
     if seen.notes.cautions:
-        yield Finding(cautions.CONDITION, False, cautions.REASON, seen.notes.cautions)
+        yield Finding(cautions.CONDITION, False, reasons.SETTINGS_DOUBTFUL, seen.notes.cautions)
     tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in ENDED)
     if tracked is not None:
         yield tracked
@@ -307,27 +323,28 @@ def _explain(seen: Observed, why: Problem | None) -> str:
 
 def _quorum(seen: Observed, stage: Stage, sites: Sequence[Status]) -> Finding:
     if seen.sites is None:
-        return Finding("QuorumMet", None, "Unplanned")
+        return Finding("QuorumMet", None, reasons.UNPLANNED)
     training = training_sites(seen.sites, seen.spec.evaluation)
     sites = [site for site in sites if site["name"] in training]
     quorum, count = quorum_of(seen.spec.rounds, len(sites)), _count(sites, stage)
     if stage is Stage.COMPLETED:
-        return Finding("QuorumMet", True, "Completed", f"every round reached its quorum of {quorum}")
-    reason = "EnoughSites" if count >= quorum else "TooFewSites"
+        return Finding("QuorumMet", True, reasons.COMPLETED, f"every round reached its quorum of {quorum}")
+    reason = reasons.ENOUGH_SITES if count >= quorum else reasons.TOO_FEW_SITES
     return Finding("QuorumMet", count >= quorum, reason, f"{count} take part, the quorum is {quorum}")
 
 
 def _degraded(stage: Stage, why: Problem | None, sites: Sequence[Status]) -> Finding:
     if stage not in (Stage.RUNNING, Stage.WAITING):
-        return Finding("Degraded", False, "NotRunning")
+        return Finding("Degraded", False, reasons.NOT_RUNNING)
     if why is not None:
         return Finding("Degraded", True, why.reason, why.message)
     problems = [(site, reason) for site in sites if (reason := _site_problem(site))]
     if not problems:
-        return Finding("Degraded", False, "AsExpected")
+        return Finding("Degraded", False, reasons.AS_EXPECTED)
     texts = (f"{site['name']}: {site.get('reason') or site['state']} {site['message']}".strip() for site, _ in problems)
     return Finding("Degraded", True, problems[0][1], "; ".join(texts)[:4096])
 
 
 def _site_problem(site: Mapping[str, Any]) -> str | None:
-    return None if site["state"] in _HEALTHY else str(site.get("reason") or f"Site{site['state']}")
+    state = site["state"]
+    return None if state in _HEALTHY else str(site.get("reason") or _UNAVAILABLE.get(state, f"Site{state}"))

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, time, timedelta
 from zoneinfo import ZoneInfo
 
+from fedward_operator import reasons
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import SiteJobSpec, Toleration
 from fedward_operator.api.policy import GpuAllocation, Privacy, Schedule, SitePolicySpec, Volume
@@ -75,7 +76,7 @@ def admit(
     The installed image is always allowed.
     """
     if policy is None:
-        return Pending("NoSitePolicy", "the hospital has no SitePolicy")
+        return Pending(reasons.NO_SITE_POLICY, "the hospital has no SitePolicy")
     if objection := next(breaks_terms(job, policy, now), None):
         return Rejected(*objection)
     policy = policy.for_dataset(job.dataset)
@@ -87,27 +88,27 @@ def _rejected(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str) ->
     try:
         plan = Plan.parse(job.plan.encode())
     except ValueError:
-        yield Rejected("PlanInvalid", "this site's version cannot read the plan")
+        yield Rejected(reasons.PLAN_INVALID, "this site's version cannot read the plan")
         return
     if not _matches(plan, job):
-        yield Rejected("PlanMismatch", "the plan is not the one of this request")
+        yield Rejected(reasons.PLAN_MISMATCH, "the plan is not the one of this request")
     dataset = next((each for each in policy.datasets if each.name == job.dataset), None)
     if dataset is None:
-        yield Rejected("DatasetNotOffered", f'the site has no dataset "{job.dataset}"')
+        yield Rejected(reasons.DATASET_NOT_OFFERED, f'the site has no dataset "{job.dataset}"')
     elif dataset.format and plan.data.format not in ("auto", "files", dataset.format):
         text = f'the dataset "{dataset.name}" has the format {dataset.format}, the job expects {plan.data.format}'
-        yield Rejected("DatasetFormatMismatch", text)
+        yield Rejected(reasons.DATASET_FORMAT_MISMATCH, text)
     if job.image not in (None, installed_image) and not _is_allowed(job.image or "", policy.allowed_images):
         text = f'the site does not allow the image "{job.image}"; leave spec.image out to use the installed one'
-        yield Rejected("ImageNotAllowed", text)
+        yield Rejected(reasons.IMAGE_NOT_ALLOWED, text)
     yield from violates_privacy(plan, policy.privacy, job.site)
     if plan.evaluation.most_metrics > plan.allowed_metrics:
         text = f"the site reports at most {plan.allowed_metrics} metrics for this job; lower evaluation.maxMetrics"
-        yield Rejected("TooManyMetrics", text)
+        yield Rejected(reasons.TOO_MANY_METRICS, text)
     yield from _exceeds_limits(job, policy)
     yield from _forbidden_tolerations(job, policy)
     if plan.model.local and policy.state_volume is not None and policy.state_volume.enabled is False:
-        yield Rejected("StateVolumeRequired", "the site has no volume that keeps the tensors of model.local")
+        yield Rejected(reasons.STATE_VOLUME_REQUIRED, "the site has no volume that keeps the tensors of model.local")
 
 
 def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[Rejected]:
@@ -115,35 +116,38 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     limits = privacy.evaluation or EvaluationLimits()
     if limits.max_metrics is not None and (plan.evaluation.max_metrics or 0) > max(limits.max_metrics, MOST_METRICS):
         text = f"the site releases at most {limits.max_metrics} metrics; lower evaluation.maxMetrics"
-        yield Rejected("TooManyMetrics", text)
-    yield from (Rejected("PlanInvalid", text) for text in score_noise.conflicts(plan))
+        yield Rejected(reasons.TOO_MANY_METRICS, text)
+    yield from (Rejected(reasons.PLAN_INVALID, text) for text in score_noise.conflicts(plan))
     if not score_noise.meets_limit(plan, limits.max_epsilon):
         text = f"scores leave this site only with noise; set evaluation.noise.epsilon to {limits.max_epsilon:g} or less"
-        yield Rejected("ScoreNoiseRequired", text)
+        yield Rejected(reasons.SCORE_NOISE_REQUIRED, text)
     if plan.is_external(site):
         return  # the other rules are about training, and the gateway lets no update of this site leave
     if plan.evaluation.train_alone and not limits.train_alone:
         yield Rejected(
-            "TrainingAloneNotAllowed", "the site does not allow evaluation.trainAlone; remove it from the job"
+            reasons.TRAINING_ALONE_NOT_ALLOWED, "the site does not allow evaluation.trainAlone; remove it from the job"
         )
     if plan.evaluation.train_alone and plan.training.differential_privacy is not None:
         text = "the job's ε does not cover a model that is trained alone, without noise; remove evaluation.trainAlone"
-        yield Rejected("TrainingAloneNotAllowed", text)
+        yield Rejected(reasons.TRAINING_ALONE_NOT_ALLOWED, text)
     if plan.adapts(site) and plan.training.differential_privacy is not None:
-        yield Rejected("PlanInvalid", "the job's ε does not cover an adapted model; remove training.adaptationRounds")
+        yield Rejected(
+            reasons.PLAN_INVALID, "the job's ε does not cover an adapted model; remove training.adaptationRounds"
+        )
     only_scores_with_noise = plan.rounds.count == 0 and plan.evaluation.noise is not None
     if privacy.patient_budget is not None and not (plan.training.differential_privacy or only_scores_with_noise):
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"
-        yield Rejected("DifferentialPrivacyRequired", text)
+        yield Rejected(reasons.DIFFERENTIAL_PRIVACY_REQUIRED, text)
     if privacy.require_secure_aggregation and not plan.aggregation.is_secure:
         yield Rejected(
-            "SecureAggregationRequired", "the site requires secure aggregation; set aggregation.secure in the job"
+            reasons.SECURE_AGGREGATION_REQUIRED,
+            "the site requires secure aggregation; set aggregation.secure in the job",
         )
     yield from _objects_to_shared_noise(plan, privacy)
     cases = (plan.training.local_steps or 0) * plan.training.batch_size  # other programs have their own batch size
     if plan.model.is_built_in and plan.rounds.count and is_small_group(cases, privacy.min_cases):
         text = f"a round trains on {cases} cases, the site's minCases is {privacy.min_cases}; raise localSteps"
-        yield Rejected("TooFewCases", text)
+        yield Rejected(reasons.TOO_FEW_CASES, text)
 
 
 def _objects_to_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]:
@@ -157,18 +161,20 @@ def _objects_to_shared_noise(plan: Plan, privacy: Privacy) -> Iterator[Rejected]
         problems.append(f"the site assumes that {allowed.colluding_sites} sites may collude; raise colludingSites")
     if privacy.required_filters:
         problems.append("the site's requiredFilters could remove its part of the noise; remove sharedNoise")
-    yield from (Rejected("SharedNoiseNotAllowed", text) for text in problems)
+    yield from (Rejected(reasons.SHARED_NOISE_NOT_ALLOWED, text) for text in problems)
 
 
 def _exceeds_limits(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
     gpus = job.resources.gpu.count if job.resources.gpu else 0
     if gpus and policy.gpus is None and not policy.cpu_fallback:
-        yield Rejected("GpuNotAllocated", "the site allocates no GPUs")
+        yield Rejected(reasons.GPU_NOT_ALLOCATED, "the site allocates no GPUs")
     if policy.gpus is not None and gpus > policy.gpus.count:
-        yield Rejected("TooManyGpus", f"the job requests {gpus} GPUs and the site allocates {policy.gpus.count}")
+        yield Rejected(
+            reasons.TOO_MANY_GPUS, f"the job requests {gpus} GPUs and the site allocates {policy.gpus.count}"
+        )
     for name, request, limit in _quantities(job, policy):
         if request and limit and parse_quantity(request) > parse_quantity(limit):
-            yield Rejected("LimitExceeded", f"the job requests {request} of {name}, the limit is {limit}")
+            yield Rejected(reasons.LIMIT_EXCEEDED, f"the job requests {request} of {name}, the limit is {limit}")
 
 
 def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[Rejected]:
@@ -180,7 +186,7 @@ def _forbidden_tolerations(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator
     for index, requested in enumerate(job.pod_template.tolerations):
         if not any(_covers(each, requested) for each in allowed):
             text = f"the site does not allow podTemplate.tolerations[{index}]; remove it from the job"
-            yield Rejected("TolerationNotAllowed", text)
+            yield Rejected(reasons.TOLERATION_NOT_ALLOWED, text)
 
 
 def _covers(allowed: Toleration, requested: Toleration) -> bool:
@@ -197,10 +203,10 @@ def _quantities(job: SiteJobSpec, policy: SitePolicySpec) -> Iterator[tuple[str,
 
 def _pending(policy: SitePolicySpec, approval: Approval | None, now: datetime) -> Iterator[Pending]:
     if policy.approval == "manual" and approval is None:
-        yield Pending("ApprovalPending", "a person of the hospital has to approve the job")
+        yield Pending(reasons.APPROVAL_PENDING, "a person of the hospital has to approve the job")
     if policy.schedule is not None and (opens := next_opening(policy.schedule, now)) is not None:
         text = f"trainers may run from {opens.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
-        yield Pending("OutsideWindow", text, (opens - now).total_seconds())
+        yield Pending(reasons.OUTSIDE_WINDOW, text, (opens - now).total_seconds())
 
 
 def _admitted(job: SiteJobSpec, policy: SitePolicySpec, installed_image: str, now: datetime) -> Admitted:

@@ -15,9 +15,8 @@ import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import JsonValue
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.policy import SharedDataset
-from fedward_operator.conditions.values import DECLINED
 from fedward_operator.kube.client import ApiError, UnavailableError
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore
@@ -152,7 +151,7 @@ def gateway_sender(address: str, secrets: SecretStore, key: Ed25519PrivateKey, s
 def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent | None) -> SiteEvent | None:
     """Return the last decision of a person, by the job's status."""
     was_approved = before is not None and before.event == "approved"
-    if admitted.get("reason") == DECLINED:
+    if admitted.get("reason") == reasons.DECLINED:
         if not job.decliner:
             return before  # the status is outdated
         facts = _about(job) | {"by": job.decliner, "reason": job.decline_reason}
@@ -175,7 +174,7 @@ def _decision(job: SiteJobView, admitted: Mapping[str, Any], before: SiteEvent |
 def _rejection(job: SiteJobView, admitted: Mapping[str, Any]) -> SiteEvent | None:
     """Return the policy's rejection of a job that has not ended."""
     has_ended = conditions.find_outcome(job.status.get("conditions") or ()) is not None
-    if admitted.get("status") != "False" or admitted["reason"] == DECLINED or has_ended:
+    if admitted.get("status") != "False" or admitted["reason"] == reasons.DECLINED or has_ended:
         return None
     facts = _about(job) | {"reason": admitted["reason"], "message": admitted.get("message", "")}
     return _event("rejected", facts, job.uid, admitted["lastTransitionTime"])

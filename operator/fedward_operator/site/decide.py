@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from typing import Any
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.pods import JobView, PodView, Problem, diagnose
 from fedward_operator.site.admission import (
@@ -27,9 +27,9 @@ _REPLACE_AFTER = timedelta(minutes=1)
 _EVICTIONS_WITHIN = timedelta(days=1)
 
 WITHOUT_SLOT = {
-    "WaitingForTurn": "other jobs are running",
-    "Yielded": "the job cannot advance without other sites, so another job has its slot until it can",
-    "Requeued": "the trainer did not start, so other jobs run first",
+    reasons.WAITING_FOR_TURN: "other jobs are running",
+    reasons.YIELDED: "the job cannot advance without other sites, so another job has its slot until it can",
+    reasons.REQUEUED: "the trainer did not start, so other jobs run first",
 }
 """What the hub receives about a job that waits for a slot, by reason."""
 
@@ -89,7 +89,7 @@ def decide(seen: ObservedSiteJob) -> SiteJobDecision:
     if (ended := _ended(seen)) is not None:
         return ended
     if seen.spec.suspend:
-        return SiteJobDecision(SiteJobStage.SUSPENDED, Problem("Suspended", "the hub has suspended the job"))
+        return SiteJobDecision(SiteJobStage.SUSPENDED, Problem(reasons.SUSPENDED, "the hub has suspended the job"))
     match seen.verdict:
         case Rejected(reason, message):
             return SiteJobDecision(SiteJobStage.REFUSED, Problem(reason, message))
@@ -110,7 +110,7 @@ def _running(seen: ObservedSiteJob, seconds: float | None) -> SiteJobDecision:
         )
         return SiteJobDecision(SiteJobStage.RUNNING, seen.stranded, seconds, is_blocked and seen.may_replace)
     if trainer is not None and trainer.suspended:
-        why = Problem("Queued", "the hospital's scheduler has suspended the trainer; it resumes by itself")
+        why = Problem(reasons.QUEUED, "the hospital's scheduler has suspended the trainer; it resumes by itself")
         return SiteJobDecision(SiteJobStage.RUNNING, why, seconds)
     return SiteJobDecision(SiteJobStage.RUNNING, seen.refused or diagnose(seen.pods, seen.not_created), seconds)
 
@@ -122,7 +122,7 @@ def restarts_of(status: Mapping[str, Any], attempt: int) -> int:
 
 def _without_slot(seen: ObservedSiteJob) -> Problem:
     place = seen.place
-    reason = place.reason or "WaitingForTurn"
+    reason = place.reason or reasons.WAITING_FOR_TURN
     if reason not in WITHOUT_SLOT:
         return Problem(reason, "the hub releases the job once enough sites have admitted it")
     message = WITHOUT_SLOT[reason]
@@ -145,28 +145,28 @@ def _ended(seen: ObservedSiteJob) -> SiteJobDecision | None:
     if job is None or job.deleting:
         return None
     if job.complete:
-        return SiteJobDecision(SiteJobStage.COMPLETED, Problem("Completed", "the trainer has finished"))
+        return SiteJobDecision(SiteJobStage.COMPLETED, Problem(reasons.COMPLETED, "the trainer has finished"))
     pods = [pod for pod in seen.pods if pod.controller == job.uid]
     if job.failed is None:
         return _evicted_too_often(seen, pods)
     # The Job's message is read because the pod's status may arrive later.
     if f"exit code {FRESH_POD} " in job.failed[1] and job.restarts < seen.spec.backoff_limit:
-        why = Problem("Restarting", "the training program kept failing; a fresh pod follows")
+        why = Problem(reasons.RESTARTING, "the training program kept failing; a fresh pod follows")
         is_counted = restarts_of(seen.status, seen.spec.attempt) > job.restarts
         return SiteJobDecision(SiteJobStage.WAITING, why, replaces_trainer=is_counted, restarts=job.restarts + 1)
     lost = sum(pod.lost_with_node for pod in pods)
     if (
-        job.failed[0] == "BackoffLimitExceeded"
+        job.failed[0] == reasons.BACKOFF_LIMIT_EXCEEDED
         and lost
         and job.restarts + job.failures - lost <= seen.spec.backoff_limit
     ):
         return _replace(job, seen.now)
     problem = diagnose(seen.pods, seen.not_created)
     reason, message = job.failed
-    if reason == "PodFailurePolicy":
-        reason = problem.reason if problem and problem.reason in tuple(Reason) else "TrainerRefused"
+    if reason == reasons.POD_FAILURE_POLICY:
+        reason = problem.reason if problem and problem.reason in tuple(Reason) else reasons.TRAINER_REFUSED
     return SiteJobDecision(
-        SiteJobStage.FAILED, Problem(reason or "BackoffLimitExceeded", problem.message if problem else message)
+        SiteJobStage.FAILED, Problem(reason or reasons.BACKOFF_LIMIT_EXCEEDED, problem.message if problem else message)
     )
 
 
@@ -180,11 +180,11 @@ def _evicted_too_often(seen: ObservedSiteJob, pods: Sequence[PodView]) -> SiteJo
         f"the trainer's node ran out of memory or disk {evictions} times in a day; make room on the node, "
         "or ask the researcher for a new job with resources.memory"
     )
-    return SiteJobDecision(SiteJobStage.FAILED, Problem("EvictedTooOften", text))
+    return SiteJobDecision(SiteJobStage.FAILED, Problem(reasons.EVICTED_TOO_OFTEN, text))
 
 
 def _replace(job: JobView, now: datetime) -> SiteJobDecision:
     """Replace a Job whose retries its node used up, at most once a minute."""
-    why = Problem("NodeRestarted", "the trainer's node restarted or did not admit it; a new trainer follows")
+    why = Problem(reasons.NODE_RESTARTED, "the trainer's node restarted or did not admit it; a new trainer follows")
     left_s = ((conditions.read_time(job.created) or now) + _REPLACE_AFTER - now).total_seconds()
     return SiteJobDecision(SiteJobStage.WAITING, why, max(left_s, 1.0), replaces_trainer=left_s <= 0)

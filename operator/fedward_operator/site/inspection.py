@@ -12,7 +12,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api import deprecated
 from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec, SitePolicyStatus
 from fedward_operator.conditions import Finding, StatusWriter, read_time, show_time
@@ -32,7 +32,7 @@ _STARTS_WITHIN = timedelta(minutes=5)
 _REPORT_WITHIN = timedelta(seconds=30)
 """The end of a Job may be known before that of its pod."""
 
-_IN_PROGRESS = ("Waiting", "Inspecting")
+_IN_PROGRESS = (reasons.WAITING, reasons.INSPECTING)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,28 +120,28 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
             left = last + (_RETRY if before.cases is None else _REPEAT) - seen.now
             if left > timedelta(0):
                 return _Step(before, again_s=left.total_seconds())
-        return _Step(before if last else _in_progress(before, "Waiting"), is_due=not is_in_use)
+        return _Step(before if last else _in_progress(before, reasons.WAITING), is_due=not is_in_use)
     if job.ended_at is not None:
         if before.inspected_at == job.ended_at:
             return _Step(before, is_over=not job.deleting)
         return _read_result(before, job, job.ended_at, seen)
     if is_in_use:
         # The trainer may need the volume on another node.
-        return _Step(_in_progress(before, "Waiting"), is_over=not job.deleting)
+        return _Step(_in_progress(before, reasons.WAITING), is_over=not job.deleting)
     return _watch(before, job, seen)
 
 
 def _watch(before: InspectedDataset, job: JobView, seen: ObservedDatasets) -> _Step:
     if job.suspended:
-        return _Step(_in_progress(before, "Waiting"))
+        return _Step(_in_progress(before, reasons.WAITING))
     pods = seen.pods.get(job.uid, ())
     problem, left = diagnose(pods, seen.not_created.get(job.uid)), None
     if problem is None and not any(pod.phase in ("Running", "Succeeded") for pod in pods):
         left = ((read_time(job.created) or seen.now) + _STARTS_WITHIN - seen.now).total_seconds()
         if left <= 0:
-            left, problem = None, Problem("NotStarted", f"{job.name} does not start; see kubectl describe pod")
+            left, problem = None, Problem(reasons.NOT_STARTED, f"{job.name} does not start; see kubectl describe pod")
     if problem is None:
-        return _Step(_in_progress(before, "Inspecting"), again_s=left)
+        return _Step(_in_progress(before, reasons.INSPECTING), again_s=left)
     return _Step(before.model_copy(update={"reason": problem.reason, "message": problem.message[:2048]}))
 
 
@@ -155,15 +155,15 @@ def _read_result(before: InspectedDataset, job: JobView, ended: str, seen: Obser
         left = ((read_time(ended) or seen.now) + _REPORT_WITHIN - seen.now).total_seconds()
         if left > 0:
             return _Step(before, again_s=left)
-        reason, message = job.failed or ("ReportMissing", "the inspection ended without a valid report")
-        problem = Problem(reason or "BackoffLimitExceeded", message)
+        reason, message = job.failed or (reasons.REPORT_MISSING, "the inspection ended without a valid report")
+        problem = Problem(reason or reasons.BACKOFF_LIMIT_EXCEEDED, message)
     return _Step(_failed(before, problem, ended))
 
 
 def _reported(before: InspectedDataset, report: Report, at: str) -> InspectedDataset:
     found = report.inspection
     if report.opt_outs and report.opt_outs.lines is None and report.opt_outs.message:
-        return _failed(before, Problem("OptOutsUnreadable", report.opt_outs.message), at)
+        return _failed(before, Problem(reasons.OPT_OUTS_UNREADABLE, report.opt_outs.message), at)
     if found.obstacle is not None:
         return _failed(before, Problem(found.obstacle, found.summary()), at)
     return InspectedDataset(
@@ -223,10 +223,12 @@ def datasets_condition(results: Sequence[InspectedDataset], datasets: Sequence[D
             texts.append(f"{each.name}: {Inspection(problems=each.problems, **counts).summary()}")
     if texts:
         reason = failed[0].reason if failed else None
-        return Finding("DatasetsValid", False, reason or "ProblemsFound", "; ".join(texts + warnings))
+        return Finding("DatasetsValid", False, reason or reasons.PROBLEMS_FOUND, "; ".join(texts + warnings))
     if waiting := [each.name for each in results if each.cases is None]:
-        return Finding("DatasetsValid", None, "Inspecting", ", ".join(waiting))
-    return Finding("DatasetsValid", True, "WarningsFound" if warnings else "NothingWrong", "; ".join(warnings))
+        return Finding("DatasetsValid", None, reasons.INSPECTING, ", ".join(waiting))
+    return Finding(
+        "DatasetsValid", True, reasons.WARNINGS_FOUND if warnings else reasons.NOTHING_WRONG, "; ".join(warnings)
+    )
 
 
 def opt_outs_condition(results: Sequence[InspectedDataset]) -> Finding:
@@ -242,12 +244,12 @@ def opt_outs_condition(results: Sequence[InspectedDataset]) -> Finding:
     message = "; ".join(texts)
     checks = [each.opt_outs for each in results if each.opt_outs and each.opt_outs.patients is not None]
     if any(check.unclear for check in checks):
-        return Finding("OptOutsMatched", False, "OptOutUnclear", message)
+        return Finding("OptOutsMatched", False, reasons.OPT_OUT_UNCLEAR, message)
     if any(check.unknown for check in checks):
-        return Finding("OptOutsMatched", False, "OptOutUnknown", message)
+        return Finding("OptOutsMatched", False, reasons.OPT_OUT_UNKNOWN, message)
     if len(checks) < len(results):
-        return Finding("OptOutsMatched", None, "OptOutsNotChecked", message)
-    return Finding("OptOutsMatched", True, "EveryLineFits", message)
+        return Finding("OptOutsMatched", None, reasons.OPT_OUTS_NOT_CHECKED, message)
+    return Finding("OptOutsMatched", True, reasons.EVERY_LINE_FITS, message)
 
 
 def last_results(policy: PolicyView) -> dict[str, InspectedDataset]:
@@ -264,12 +266,12 @@ def last_results(policy: PolicyView) -> dict[str, InspectedDataset]:
 def build_status(
     policy: PolicyView, findings: Sequence[Finding], jobs: Sequence[SiteJobView], results: Any, now: datetime
 ) -> dict[str, Any]:
-    states = [job.status.get("state", "Pending") for job in jobs]
-    inactive = ("Refused", "Completed", "Failed", "Suspended", "Waiting", "Pending")
+    states = [job.status.get("state", reasons.PENDING) for job in jobs]
+    inactive = ("Refused", reasons.COMPLETED, reasons.FAILED, reasons.SUSPENDED, reasons.WAITING, reasons.PENDING)
     document = {
         "observedGeneration": policy.generation,
         "running": sum(state not in inactive for state in states),
-        "waiting": states.count("Waiting"),
+        "waiting": states.count(reasons.WAITING),
         "datasets": results,
         "conditions": conditions.join(policy.status.get("conditions") or (), findings, policy.generation, now),
     }
@@ -324,16 +326,19 @@ class PolicyReconciler:
         except ValidationError as error:
             first = error.errors()[0]
             field = ".".join(str(part) for part in ("spec", *first["loc"]))
-            findings = [Finding("Ready", False, "SpecInvalid", f"{field}: {first['msg']}")]
+            findings = [Finding("Ready", False, reasons.SPEC_INVALID, f"{field}: {first['msg']}")]
         else:
             if len(self._caches.policies) > 1:
                 text = "there are several SitePolicies in this namespace; no job runs until only one is left"
-                findings = [Finding("Ready", False, "MultipleSitePolicies", text)]
+                findings = [Finding("Ready", False, reasons.MULTIPLE_SITE_POLICIES, text)]
             else:
                 results, again_s = await self._inspect(policy, spec)
                 results = _with_shared(spec, results)
                 outdated = "; ".join(deprecated.warnings({"spec": policy.spec}))
-                findings = [Finding("Ready", True, "PolicyValid", outdated), datasets_condition(results, spec.datasets)]
+                findings = [
+                    Finding("Ready", True, reasons.POLICY_VALID, outdated),
+                    datasets_condition(results, spec.datasets),
+                ]
                 findings.append(opt_outs_condition(results))
         findings.append(self._connection())
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())

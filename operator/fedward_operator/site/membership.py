@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from kubernetes.aio.client.configuration import Configuration
 
-from fedward_operator import naming
+from fedward_operator import naming, reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import Finding, show_time
 from fedward_operator.kube import kinds
@@ -142,7 +142,7 @@ class Membership:
         self._namespace = naming.site_namespace(settings.site)
         self.hub = self._client("")
         self.joined, self._renew_now = asyncio.Event(), asyncio.Event()
-        self.condition = Finding("Connected", None, "Pending")
+        self.condition = Finding("Connected", None, reasons.PENDING)
         self.certificate_expires: datetime | None = None
         self._token = self._trusted = self._announced = ""
         self._token_warning = ""
@@ -164,7 +164,7 @@ class Membership:
 
     def _report(self, error: Exception | None) -> None:
         """Update the condition, and log each new problem once."""
-        reason, message = "Connected", self._token_warning
+        reason, message = reasons.CONNECTED, self._token_warning
         if error is not None:
             reason, message = _explain(error), str(error)
         if reason != self.condition.reason or (error is None and message != self.condition.message):
@@ -204,7 +204,9 @@ class Membership:
                 if error.code != 401 or not invitation:
                     raise
         if not invitation:
-            raise NotAdmittedError("TokenRefused", "the site has no valid token; ask the hub for a new invitation")
+            raise NotAdmittedError(
+                reasons.TOKEN_REFUSED, "the site has no valid token; ask the hub for a new invitation"
+            )
         return await self._renew_with(invitation, is_member=False)
 
     def _is_usable(self, token: str) -> bool:
@@ -291,11 +293,11 @@ class Membership:
                 if condition["type"] in ("Denied", "Failed"):
                     await hub.delete(kinds.CERTIFICATE_REQUEST, None, name)
                     await self._secrets.write(REQUEST, {})
-                    raise NotAdmittedError("NotEntitled", f"the hub denied it: {condition.get('message', '')}")
+                    raise NotAdmittedError(reasons.NOT_ENTITLED, f"the hub denied it: {condition.get('message', '')}")
             if not self.joined.is_set():
                 fingerprint = pki.read_request(request).fingerprint
                 text = f"the hub has to approve the certificate request with the key {fingerprint}"
-                self._report(NotAdmittedError("ApprovalPending", text))
+                self._report(NotAdmittedError(reasons.APPROVAL_PENDING, text))
             await asyncio.sleep(RETRY_S)
 
     async def send_heartbeats(self, offer: Callable[[], dict[str, Any]], statistics: Callable[[], str] = str) -> None:
@@ -351,7 +353,7 @@ def _warn_if_shortened(token: Validity) -> str:
 def _explain(error: Exception) -> str:
     if isinstance(error, NotAdmittedError):
         return error.reason
-    return "TokenRefused" if isinstance(error, ApiError) and error.code == 401 else "Unreachable"
+    return reasons.TOKEN_REFUSED if isinstance(error, ApiError) and error.code == 401 else reasons.UNREACHABLE
 
 
 def offer_of(policy: SitePolicySpec | None, cases: Mapping[str, int]) -> dict[str, Any]:

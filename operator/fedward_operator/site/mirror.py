@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import MUTABLE_OF_SITE_JOB
 from fedward_operator.kube import kinds
 from fedward_operator.kube.client import Client
@@ -17,13 +17,13 @@ from fedward_protocol.reasons import Reason, describe
 _FIELDS = ("attempt", "state", "approvalDigest", "startedAt")
 _CONDITION_FIELDS = ("type", "status", "reason", "lastTransitionTime")
 _FIXED_SENTENCES = (
-    "Suspended",
-    "WaitingForRelease",
-    "Completed",
-    "NodeRestarted",
-    "EvictedTooOften",
-    "Queued",
-    "Restarting",
+    reasons.SUSPENDED,
+    reasons.WAITING_FOR_RELEASE,
+    reasons.COMPLETED,
+    reasons.NODE_RESTARTED,
+    reasons.EVICTED_TOO_OFTEN,
+    reasons.QUEUED,
+    reasons.RESTARTING,
 )
 """Reasons whose message the reconciler writes without any text from the cluster."""
 _WITHHELD = "the details stay at the hospital, in kubectl describe sjob"

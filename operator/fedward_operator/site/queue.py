@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.turn import Demand, Turn
 
 _PATIENCE = timedelta(minutes=3)
@@ -58,7 +58,7 @@ def allocate(concurrency: int, candidates: Iterable[Candidate], now: datetime) -
     places, released = {}, []
     for each in candidates:
         if each.turn is not None and each.turn.demand is Demand.NONE:
-            places[each.name] = Place("WaitingForRelease")
+            places[each.name] = Place(reasons.WAITING_FOR_RELEASE)
         else:
             released.append(each)
     ranks = {each.name: _rank(each, _demand(each, now)) for each in released}
@@ -71,10 +71,10 @@ def allocate(concurrency: int, candidates: Iterable[Candidate], now: datetime) -
         is_stuck = _is_stuck(each, now)
         is_requeued = is_stuck or "requeued" in each.status
         if not is_requeued and _rank(each, Demand.NEEDED) < ranks[holders[-1]]:
-            places[each.name] = Place("Yielded", holders=holders)
+            places[each.name] = Place(reasons.YIELDED, holders=holders)
             continue
         position += 1
-        reason = "Requeued" if is_requeued else "WaitingForTurn"
+        reason = reasons.REQUEUED if is_requeued else reasons.WAITING_FOR_TURN
         places[each.name] = Place(reason, position, holders, last if is_stuck else None)
     return places
 
@@ -84,12 +84,16 @@ def patience_left_s(status: Mapping[str, Any], now: datetime) -> float | None:
     since = conditions.read_time(status.get("stalledSince"))
     if since is None:
         return None
-    patience = _PATIENCE_STARTING if status.get("state") == "Starting" else _PATIENCE
+    patience = _PATIENCE_STARTING if status.get("state") == reasons.STARTING else _PATIENCE
     return (since + patience - now).total_seconds()
 
 
 def _is_stuck(candidate: Candidate, now: datetime) -> bool:
-    is_refused = candidate.status.get("state") in ("AdmissionRefused", "NotCreated", "JobTokenTooLong")
+    is_refused = candidate.status.get("state") in (
+        reasons.ADMISSION_REFUSED,
+        reasons.NOT_CREATED,
+        reasons.JOB_TOKEN_TOO_LONG,
+    )
     left_s = patience_left_s(candidate.status, now)
     return (is_refused and not candidate.has_trainer) or (left_s is not None and left_s <= 0)
 

@@ -11,7 +11,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import ValidationError
 
-from fedward_operator import conditions, naming
+from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_operator.conditions import StatusWriter
@@ -136,7 +136,7 @@ class SiteJobReconciler:
                 await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
                 self._caches.trainers.drop((each.namespace, each.name))
             status["conditions"] = [each for each in job.status["conditions"] if each["type"] != "Failed"]
-            status["state"] = "Starting"
+            status["state"] = reasons.STARTING
             status.pop("restarts", None)
         await self._writer.write(about, job.status, status)
 
@@ -152,7 +152,7 @@ class SiteJobReconciler:
         caches, now = self._caches, self._now()
         trainer = caches.trainer_of(job)
         refusals = caches.refusals.of((trainer.namespace, trainer.name)) if trainer else []
-        place = self._places(policy, now, job.name).get(job.name, Place("WaitingForTurn"))
+        place = self._places(policy, now, job.name).get(job.name, Place(reasons.WAITING_FOR_TURN))
         has_claim = caches.claims.get((self._settings.namespace, naming.state(job.name))) is not None
         return ObservedSiteJob(
             spec=spec,
@@ -176,9 +176,9 @@ class SiteJobReconciler:
         if refusal := find_refusal(job):
             return Rejected(*refusal)
         if (spec.site, spec.federation) != (settings.site, settings.federation):
-            return Rejected("SiteMismatch", f"this is the site {settings.site} of {settings.federation}")
+            return Rejected(reasons.SITE_MISMATCH, f"this is the site {settings.site} of {settings.federation}")
         if len(self._caches.policies) > 1:
-            return Pending("MultipleSitePolicies", "the hospital has several SitePolicies")
+            return Pending(reasons.MULTIPLE_SITE_POLICIES, "the hospital has several SitePolicies")
         return admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
 
     def _places(self, policy: SitePolicySpec | None, now: datetime, admitted: str | None = None) -> dict[str, Place]:
@@ -224,7 +224,7 @@ class SiteJobReconciler:
                 if not each.deleting and (each.attempt != spec.attempt or each.basis != basis):
                     await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
             if volume and state is not None and state.controller != job.uid:
-                return Problem("VolumePending", "the volume of a deleted job with this name is being deleted")
+                return Problem(reasons.VOLUME_PENDING, "the volume of a deleted job with this name is being deleted")
             writes = []
             token = caches.tokens.get((settings.namespace, naming.job_token(job.name)))
             approval = find_approval(job, spec)
@@ -242,7 +242,7 @@ class SiteJobReconciler:
                 writes.append(self._start(resources.trainer_job(job, spec, admitted, policy, basis, settings)))
             await asyncio.gather(*writes)
         except ValueError as error:
-            return Problem("JobTokenTooLong", str(error))
+            return Problem(reasons.JOB_TOKEN_TOO_LONG, str(error))
         except ApiError as error:
             if not error.is_final:
                 raise

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from fedward_operator import conditions
+from fedward_operator import conditions, reasons
 from fedward_operator.api.job import SiteJobStatus
 from fedward_operator.conditions import Finding
 from fedward_operator.pods import Problem
@@ -26,7 +26,7 @@ def build_status(
     started = of_attempt.get("startedAt")
     if decision.stage is SiteJobStage.RUNNING and started is None:
         started = conditions.show_time(seen.now)
-    is_stalled = decision.stage is SiteJobStage.RUNNING and state not in ("Training", "Queued")
+    is_stalled = decision.stage is SiteJobStage.RUNNING and state not in (reasons.TRAINING, reasons.QUEUED)
     is_queued = reason is not None and reason.reason in WITHOUT_SLOT
     findings = tuple(_conditions(seen, decision))
     document = {
@@ -42,7 +42,7 @@ def build_status(
         "restarts": max(of_attempt.get("restarts", 0), decision.restarts) or None,
         "retry": before.get("retry"),
         "queuePosition": seen.place.position if is_queued else None,
-        "requeued": None if state == "Training" else _requeued(seen, of_attempt),
+        "requeued": None if state == reasons.TRAINING else _requeued(seen, of_attempt),
         "conditions": conditions.join(before.get("conditions") or (), findings, seen.generation, seen.now),
     }
     status = SiteJobStatus.model_validate({name: value for name, value in document.items() if value is not None})
@@ -62,7 +62,7 @@ def _state(seen: ObservedSiteJob, decision: SiteJobDecision) -> str:
         return decision.reason.reason
     # A pod that has succeeded counts until its Job is complete, a moment later.
     is_training = any((pod.ready or pod.phase == "Succeeded") and not pod.deleting for pod in seen.pods)
-    return "Training" if is_training else "Starting"
+    return reasons.TRAINING if is_training else reasons.STARTING
 
 
 def _conditions(seen: ObservedSiteJob, decision: SiteJobDecision) -> Iterator[Finding]:
@@ -72,11 +72,11 @@ def _conditions(seen: ObservedSiteJob, decision: SiteJobDecision) -> Iterator[Fi
         case Pending(reason, message):
             yield Finding("Admitted", None, reason, message)
         case Admitted():
-            yield Finding("Admitted", True, "PolicyAllows")
+            yield Finding("Admitted", True, reasons.POLICY_ALLOWS)
     stage, why = decision.stage, decision.reason or Problem(_state(seen, decision), "")
     yield Finding("Running", stage is SiteJobStage.RUNNING and decision.reason is None, why.reason, why.message)
     for final, kind, otherwise in (
-        (SiteJobStage.COMPLETED, "Completed", "NotFinished"),
-        (SiteJobStage.FAILED, "Failed", "NotFailed"),
+        (SiteJobStage.COMPLETED, "Completed", reasons.NOT_FINISHED),
+        (SiteJobStage.FAILED, "Failed", reasons.NOT_FAILED),
     ):
         yield Finding(kind, True, why.reason, why.message) if stage is final else Finding(kind, False, otherwise)

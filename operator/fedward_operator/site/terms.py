@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime
 
+from fedward_operator import reasons
 from fedward_operator.api.job import SiteJobSpec
 from fedward_operator.api.policy import SitePolicySpec
-from fedward_operator.conditions.values import DECLINED
 from fedward_operator.site.views import SiteJobView
 
 Objection = tuple[str, str]
@@ -20,9 +20,12 @@ def breaks_terms(job: SiteJobSpec, policy: SitePolicySpec, now: datetime) -> Ite
     if dataset is None:
         return
     if dataset.namespaces is not None and job.job.namespace not in dataset.namespaces:
-        yield "NamespaceNotAllowed", f'the dataset "{dataset.name}" is not offered to the namespace {job.job.namespace}'
+        yield (
+            reasons.NAMESPACE_NOT_ALLOWED,
+            f'the dataset "{dataset.name}" is not offered to the namespace {job.job.namespace}',
+        )
     if dataset.has_ended(now):
-        yield "TermsEnded", f'the dataset "{dataset.name}" was offered until {dataset.until}'
+        yield reasons.TERMS_ENDED, f'the dataset "{dataset.name}" was offered until {dataset.until}'
 
 
 def seconds_until_terms_end(job: SiteJobSpec, policy: SitePolicySpec | None, now: datetime) -> float | None:
@@ -38,7 +41,7 @@ def find_refusal(job: SiteJobView) -> Objection | None:
     if not job.decliner:
         return None
     because = f": {job.decline_reason}" if job.decline_reason else ""
-    return DECLINED, f"the hospital has declined the job{because}"
+    return reasons.DECLINED, f"the hospital has declined the job{because}"
 
 
 def risks(policy: SitePolicySpec) -> Iterator[Objection]:
@@ -46,6 +49,9 @@ def risks(policy: SitePolicySpec) -> Iterator[Objection]:
     terms = {dataset.name: policy.for_dataset(dataset.name) for dataset in policy.datasets}
     if names := [name for name, each in terms.items() if each.approval == "automatic"]:
         text = f"any researcher's code runs on {', '.join(names)} without approval; set approval: manual"
-        yield "ApprovalNotRequired", text
+        yield reasons.APPROVAL_NOT_REQUIRED, text
     if names := [name for name, each in terms.items() if each.privacy.min_cases <= 1]:
-        yield "NoMinCases", f"scores of a single patient of {', '.join(names)} can leave; set privacy.minCases: 5"
+        yield (
+            reasons.NO_MIN_CASES,
+            f"scores of a single patient of {', '.join(names)} can leave; set privacy.minCases: 5",
+        )

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from fedward_operator import reasons as operator_reasons
 from fedward_operator.api.policy import SitePolicySpec
 from fedward_protocol.datasets.inspection import Obstacle, Problem
 from fedward_protocol.reasons import Reason
@@ -15,62 +16,41 @@ from fedward_server.state import Phase
 ROOT = Path(__file__).resolve().parents[3]
 TROUBLESHOOTING = ROOT / "docs/troubleshooting.md"
 PAGES = sorted([ROOT / "README.md", ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
+OPERATOR = ROOT / "operator/fedward_operator"
 SOURCES = [
-    *(
-        path
-        for folder in ("hub", "site", "conditions")
-        for path in sorted((ROOT / "operator/fedward_operator" / folder).glob("*.py"))
-    ),
-    *(ROOT / "operator/fedward_operator" / name for name in ("diagnosis.py", "pods.py")),
+    *(path for path in sorted(OPERATOR.rglob("*.py")) if path.name != "reasons.py"),
     *(ROOT / "cli/fedward_cli/cluster" / name for name in ("approvals.py", "live_policy.py")),
 ]
 """Modules that create conditions, refusals and findings."""
-
-WORD = re.compile(r"[A-Z][a-z]+(?:[A-Z][a-z]+)*")
-
-COMPLETED = {
-    "Site": ("SiteRefused", "SiteFailed", "SiteLost", "SiteOffline"),
+REASON_POSITIONS = {
+    "Finding": 2,
+    "NotAdmittedError": 0,
+    "ObjectProblem": 2,
+    "Pending": 0,
+    "Place": 0,
+    "Problem": 0,
+    "Rejected": 0,
 }
-"""Prefixes that the code completes, and the resulting reasons."""
-
-OTHER_WORDS = frozenset(
-    re.findall(
-        r"\w+",
-        """
-        Absent Admitted Approved BearerToken Complete ContainerCreating CrashLoopBackOff
-        CreateContainerConfigError CreateContainerError CreateContainerNamespaceError DatasetsValid Degraded
-        Denied Deployment Directory DisruptionTarget Egress ErrImageNeverPull ErrImagePull FailJob
-        FailureTarget FallbackToLogsOnError False FederatedJob FederatedSite File Fri Ignore ImageInspectError
-        ImagePullBackOff In Ingress InvalidImageName Lost Memory Mon Never None Normal Not Offline OnFailure
-        Opaque OwnedView PodInitializing PodScheduled PodSecurity PostStartHookError PreCreateHookError
-        PreStartHookError Progressing QuorumMet ReadWriteOnce Ready Refused RegistryUnavailable ReplicaFailure
-        RunContainerError Running RuntimeDefault Sat SignatureValidationFailed SiteJob SitePolicy Succeeded
-        SuccessCriteriaMet Sun Thu Tracked True Tue Unknown User ValidatingAdmissionPolicy Warning Wed
-        ContainerStatusUnknown ContainersReady Equal Exists NoSchedule UnexpectedAdmissionError SettingsChecked
-        OptOutsMatched
-        """,
-    )
-)
-"""Strings that look like reasons: condition types, sites' states, kinds, and Kubernetes' own terms."""
-
-
-def words():
-    """Collect every string in the code that is formatted as a reason."""
-    found = set()
-    for path in SOURCES:
-        code = re.sub(r"^__all__ = \[[^]]*]", "", path.read_text(encoding="utf-8"), flags=re.MULTILINE)
-        for node in ast.walk(ast.parse(code)):
-            if isinstance(node, ast.Constant) and isinstance(node.value, str) and WORD.fullmatch(node.value):
-                found.add(node.value)
-    return found
+"""The classes that take a reason, and the position of that argument."""
+OPERATOR_REASONS = {name: value for name, value in vars(operator_reasons).items() if name.isupper()}
 
 
 def reasons():
     """Collect the reasons of conditions, refusals and findings."""
-    made = words() - OTHER_WORDS - set(COMPLETED)
-    completed = {reason for all_of_them in COMPLETED.values() for reason in all_of_them}
-    listed = {each.value for table in (Reason, Problem, Obstacle, Phase) for each in table}
-    return made | completed | listed
+    return {*OPERATOR_REASONS.values(), *(each.value for table in (Reason, Problem, Obstacle, Phase) for each in table)}
+
+
+def reasons_written_as_text(path):
+    """Yield the literals that a module passes as a reason."""
+    for call in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+        if not isinstance(call, ast.Call):
+            continue
+        position = REASON_POSITIONS.get(ast.unparse(call.func).rpartition(".")[2])
+        given = [each.value for each in call.keywords if each.arg == "reason"]
+        given += call.args[position : position + 1] if position is not None else []
+        for node in (node for argument in given for node in ast.walk(argument)):
+            if isinstance(node, ast.Constant) and isinstance(node.value, str) and node.value[:1].isupper():
+                yield f"{path.relative_to(ROOT)}:{node.lineno}: {node.value}"
 
 
 def headings(page, level="#{1,6}"):
@@ -124,9 +104,17 @@ def policies():
 
 def test_every_reason_has_a_heading():
     missing = reasons() - set(documented_reasons())
-    assert missing == set(), (
-        "give each a heading in docs/troubleshooting.md, or name it in OTHER_WORDS if it is no reason"
-    )
+    assert missing == set(), "give each a heading in docs/troubleshooting.md"
+
+
+def test_the_operator_takes_its_reasons_from_the_list():
+    found = [each for path in SOURCES for each in reasons_written_as_text(path)]
+    assert found == [], "add each to fedward_operator/reasons.py"
+
+
+def test_every_listed_reason_is_used():
+    code = "\n".join(path.read_text(encoding="utf-8") for path in SOURCES)
+    assert OPERATOR_REASONS.keys() - set(re.findall(r"\breasons\.(\w+)", code)) == set()
 
 
 def test_every_heading_is_a_reason_in_the_code():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
+from fedward_operator import reasons
 from fedward_operator.api import deprecated
 from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp
 from fedward_operator.api.job.trainers import Image, PodTemplate, Resources
@@ -69,7 +70,7 @@ class SiteJobStatus(deprecated.SiteJobStatusFields):
 
     observed_generation: int = Field(0, ge=0, description="Generation that this status describes")
     attempt: int = Field(0, ge=0, description="Attempt that this status describes")
-    state: CamelCase = Field("Pending", description="For example Waiting, Training or Refused")
+    state: CamelCase = Field(reasons.PENDING, description="For example Waiting, Training or Refused")
     message: Sentence = Field("", description="Explanation")
     approval_digest: Sha256 | None = Field(None, description="Digest of all that `fedward approve` has to approve")
     approval: Approval | None = Field(None, description="Who approved it; stays at the hospital")

@@ -6,6 +6,7 @@ from typing import Annotated
 
 from pydantic import Field
 
+from fedward_operator import reasons
 from fedward_operator.api.common import CamelCase, Conditions, Resource, Sentence, Sha256, Timestamp, keyed_by
 from fedward_protocol.plan import MOST_METRICS, MOST_REGIONS, Name
 
@@ -64,7 +65,7 @@ class FederatedJobStatus(Resource):
     rounds: int = Field(0, ge=0, description="Total rounds")
     progress: str = Field("", max_length=32, description="Current and total rounds: 7/30")
     participation: str = Field("", max_length=32, description="Participating and selected sites: 3/4")
-    state: CamelCase = Field("Pending", description="Reason of the condition Running")
+    state: CamelCase = Field(reasons.PENDING, description="Reason of the condition Running")
     stalled_since: Timestamp | None = Field(None, description="Since when too few trainers run for the job to advance")
     queue_position: int | None = Field(
         None, ge=1, description="Its worst place in the queue of a site, while it waits for a slot"
