@@ -1,11 +1,13 @@
-"""Starts training programs as forks of one process that has imported torch and MONAI: for `fedward run`, on Linux.
+"""Starts programs as forks of one process that has imported their slow modules: for `fedward run`, on Linux.
 
-    python -m fedward.forkserver SOCKET MODULE...      the server
-    python forkserver.py PROGRAM [ARGUMENTS]           in place of: python -m fedward PROGRAM [ARGUMENTS]
+    python -m fedward.forkserver SOCKET MODULE...                the server
+    python forkserver.py [--socket SOCKET] PROGRAM [ARGUMENTS]   in place of: python -m fedward PROGRAM [ARGUMENTS]
 
 The second is a small process that stands for the program: it hands over its surroundings, passes signals on and ends as
-the program ends; if it is killed, so is the program. multiprocessing's fork server serves only the process that started
-it and its children, and runs functions, not programs.
+the program ends; if it is killed, so is the program, with its children. Without a server it becomes the program itself.
+multiprocessing's fork server serves only the process that started it and its children, and runs only functions.
+
+The server only imports. So a fork inherits no gRPC thread, connection or key, and nothing of another fork.
 """
 
 from __future__ import annotations
@@ -19,25 +21,30 @@ import select
 import signal
 import socket
 import sys
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 VARIABLE = "FEDWARD_FORKSERVER"
-"""Environment variable that names the server's socket."""
+"""Environment variable that names the server's socket, unless `--socket` does."""
 CLIENT = (sys.executable, "-I", "-S", __file__)
 """The command that takes the place of `python -m fedward`."""
+
+
+def is_available() -> bool:
+    """Return whether a server works here. Forks are unsafe on macOS, and older kernels or sandboxes lack pidfd_open."""
+    try:
+        os.close(_open_process(os.getpid()))
+    except (OSError, AttributeError):
+        return False
+    return True
 
 
 def serve(address: Path, modules: list[str]) -> list[str]:
     """Fork a process for each request; returns only in those, with the arguments of the program to run.
 
-    The programs stay in this process group, so killing the group ends them all.
+    Requests can be made once `address` exists, and wait for the imports. The programs end when the server does.
     """
-    address.unlink(missing_ok=True)
-    listener = socket.socket(socket.AF_UNIX)
-    listener.bind(str(address))
-    listener.listen(256)
+    listener = _listen(address)
     gc.disable()  # collections would take a third of the time, and find almost nothing
     for name in modules:
         with contextlib.suppress(Exception):  # the program will fail in the same way, with a message
@@ -55,39 +62,56 @@ def serve(address: Path, modules: list[str]) -> list[str]:
             programs.pop(handle).end(handle)
         if listener in ready:
             client, _ = listener.accept()
+            received: list[int] = []
             try:
-                _, streams, _, _ = socket.recv_fds(client, 1, 3)
-                request = json.loads(client.makefile("rb", buffering=0).readline())
-            except (OSError, ValueError):  # the client was killed meanwhile
+                _, received, _, _ = socket.recv_fds(client, 1, 4)
+                with client.makefile("rb") as lines:
+                    request = json.loads(lines.readline())
+                process = os.fork()
+            except (OSError, ValueError):  # the client was killed meanwhile, or there is no room for a process
+                _close(client, *received)
                 continue
-            process = os.fork()
             if process == 0:
-                _close(listener, client, *clients, *programs)
+                _close(listener, client, *programs, *(each.client for each in programs.values()))
+                *streams, lifeline = received
+                _end_with_client(lifeline)
                 return _take_over(request, streams)
-            _close(*streams)
+            _close(*received)
+            _send(client, b"\0")  # from now on, the client must not start the program itself
             programs[_open_process(process)] = _Program(process, client)
 
 
-@dataclass(slots=True)
-class _Program:
-    """A program that runs, and the client that stands for it."""
+def _listen(address: Path) -> socket.socket:
+    unready = address.with_name(f"{address.name}~")
+    unready.unlink(missing_ok=True)
+    listener = socket.socket(socket.AF_UNIX)
+    listener.bind(str(unready))
+    listener.listen(256)
+    unready.rename(address)
+    return listener
 
-    process: int
-    client: socket.socket
-    has_client: bool = True
+
+class _Program:
+    """A program that runs, and the client that stands for it. No dataclass, whose import would slow each client."""
+
+    def __init__(self, process: int, client: socket.socket) -> None:
+        self.process = process
+        self.client = client
+        self.has_client = True
 
     def take_signal(self) -> None:
         """Pass a signal on; a client that has gone takes its program with it."""
-        received = self.client.recv(1)
+        received = _receive(self.client, 1)
         self.has_client = bool(received)
         with contextlib.suppress(ProcessLookupError):
             os.kill(self.process, received[0] if received else signal.SIGKILL)
 
     def end(self, handle: int) -> None:
-        """Send the program's exit code to the client."""
+        """Kill the children that the program has left, and send its exit code to the client; a signal is negative."""
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.process, signal.SIGKILL)
         code = os.waitstatus_to_exitcode(os.waitpid(self.process, 0)[1])
-        with contextlib.suppress(OSError):
-            self.client.sendall(str(code if code >= 0 else 128 - code).encode())
+        _send(self.client, str(code).encode())
         _close(handle, self.client)
 
 
@@ -102,18 +126,52 @@ def _close(*files: int | socket.socket) -> None:
         os.close(each) if isinstance(each, int) else each.close()
 
 
+def _send(connection: socket.socket, data: bytes) -> None:
+    with contextlib.suppress(OSError):  # the other side has gone, which the next read shows
+        connection.sendall(data)
+
+
+def _receive(connection: socket.socket, most: int) -> bytes:
+    """Return the next bytes; none if the other side has gone."""
+    try:
+        return connection.recv(most)
+    except ConnectionError:
+        return b""
+
+
+def _end_with_client(lifeline: int) -> None:
+    """Begin a process group that the kernel kills once the client's end of this pipe closes.
+
+    This holds even if client and server are killed at the same instant.
+    """
+    os.setsid()
+    os.set_inheritable(lifeline, False)
+    if sys.platform == "linux":
+        import fcntl
+
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    if select.select([lifeline], [], [], 0)[0]:  # it has closed already
+        os._exit(1)
+
+
 def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
     """Make this fork what a new interpreter in the client's place would be; return the arguments."""
     for number, file in enumerate(files):
         os.dup2(file, number)
         os.close(file)
+    own_folder = str(Path.cwd())  # `python -m` has put it on the path
+    if not sys.flags.safe_path and own_folder in sys.path:
+        sys.path[sys.path.index(own_folder)] = request["folder"]
     os.chdir(request["folder"])
     os.environ.clear()
     os.environ.update(request["environment"])
     sys.dont_write_bytecode = bool(os.environ.get("PYTHONDONTWRITEBYTECODE"))
     # Python's own random numbers are seeded anew after a fork; those of NumPy, torch and MONAI are not.
-    if numpy := sys.modules.get("numpy"):
-        numpy.random.seed()
+    # Keys and privacy noise come from the kernel, through `secrets`.
+    if numpy_random := sys.modules.get("numpy.random"):
+        numpy_random.seed()
     if torch := sys.modules.get("torch"):
         torch.seed()
     if transforms := sys.modules.get("monai.transforms"):
@@ -125,17 +183,45 @@ def _take_over(request: dict[str, Any], files: list[int]) -> list[str]:
 
 
 def start(address: str, arguments: list[str]) -> int:
-    """Let the server run a program; return its exit code."""
+    """Let the server run a program; return its exit code, or the negative number of the signal that ended it."""
     client = socket.socket(socket.AF_UNIX)
+    if not _request(client, address, arguments):
+        os.execv(sys.executable, [sys.executable, "-m", "fedward", *arguments])  # noqa: S606
+    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(number, lambda received, _: _send(client, bytes([received])))
+    return int(_receive(client, 16) or -signal.SIGKILL)
+
+
+def _request(client: socket.socket, address: str, arguments: list[str]) -> bool:
+    """Return whether a server has taken the request."""
+    request = {"arguments": arguments, "environment": dict(os.environ), "folder": str(Path.cwd())}
+    lifeline, _ = os.pipe()  # the other end stays open for as long as this process lives
     try:
         client.connect(address)
-    except OSError:  # no server any more, or not yet
-        os.execv(sys.executable, [sys.executable, "-m", "fedward", *arguments])  # noqa: S606
-    request = {"arguments": arguments, "environment": dict(os.environ), "folder": str(Path.cwd())}
-    socket.send_fds(client, [b"\0"], [0, 1, 2])
-    client.sendall(json.dumps(request).encode() + b"\n")
-    signal.signal(signal.SIGTERM, lambda number, _: client.sendall(bytes([number])))
-    return int(client.recv(16) or 1)
+        socket.send_fds(client, [b"\0"], [0, 1, 2, lifeline])
+        client.sendall(json.dumps(request).encode() + b"\n")
+        return bool(client.recv(1))
+    except OSError:
+        return False
+    finally:
+        os.close(lifeline)
+
+
+def _stand_in(arguments: list[str]) -> None:
+    """Run a program through the server, and end as it has ended."""
+    if arguments[0] == "--socket":
+        _, address, *arguments = arguments
+    else:
+        address = os.environ[VARIABLE]
+    code = start(address, arguments)
+    if code < 0:
+        import resource
+
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))  # it would replace the program's core dump
+        with contextlib.suppress(OSError):  # SIGKILL has no handler
+            signal.signal(-code, signal.SIG_DFL)
+        signal.raise_signal(-code)
+    sys.exit(code)
 
 
 if __name__ == "__main__":
@@ -144,4 +230,4 @@ if __name__ == "__main__":
 
         main(serve(Path(sys.argv[1]), sys.argv[2:]))
     else:
-        sys.exit(start(os.environ[VARIABLE], sys.argv[1:]))
+        _stand_in(sys.argv[1:])

@@ -6,51 +6,69 @@ import json
 import os
 import signal
 import subprocess
-import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from fedward import forkserver
+from fedward_cli.local.processes import SERVICES, environment, forkserver_argv
 
 pytestmark = pytest.mark.process
 
 REPORT = """
-import json, os, random, signal, sys
+import json, os, random, sys
 import numpy, torch
-import ready
 print(json.dumps({"arguments": sys.argv[1:], "folder": os.getcwd(), "mark": os.environ["MARK"], "parent": os.getppid(),
     "random": [random.random(), numpy.random.random(), torch.rand(1).item()]}), flush=True)
-if sys.argv[1] == "wait":
-    signal.pause()
 sys.exit(int(sys.argv[1]))
 """
+KEYS = """
+import os, secrets, ssl, sys
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+assert "grpc" in sys.modules and "torch" not in sys.modules
+print(secrets.token_hex(), ssl.RAND_bytes(32).hex(), X25519PrivateKey.generate().private_bytes_raw().hex())
+"""
+WITH_A_CHILD = """
+import os, signal
+if os.fork():
+    print(os.getpid(), flush=True)
+while True:
+    signal.pause()
+"""
+
+Serve = Callable[..., subprocess.Popen[str]]
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
+def serve(tmp_path: Path) -> Iterator[Serve]:
+    """Return a function that starts a server, and waits until it has imported the modules."""
     (tmp_path / "ready.py").write_text("print('ready', flush=True)")
-    command = [sys.executable, "-m", "fedward.forkserver", str(tmp_path / "socket"), "numpy", "torch", "ready"]
-    path = f"{tmp_path}{os.pathsep}{os.environ.get('PYTHONPATH', '')}"
-    with subprocess.Popen(
-        command, env={**os.environ, "PYTHONPATH": path}, stdout=subprocess.PIPE, text=True, start_new_session=True
-    ) as started:
-        assert started.stdout is not None
-        assert started.stdout.readline() == "ready\n"
-        yield started
-        os.killpg(started.pid, signal.SIGKILL)
+    with ExitStack() as stack:
+
+        def serve(*modules: str) -> subprocess.Popen[str]:
+            command = forkserver_argv(tmp_path / "socket", [*modules, "ready"])
+            variables = environment(1) | {"PYTHONPATH": f"{tmp_path}{os.pathsep}{os.environ.get('PYTHONPATH', '')}"}
+            server = stack.enter_context(subprocess.Popen(command, env=variables, stdout=subprocess.PIPE, text=True))
+            stack.callback(server.kill)
+            assert server.stdout.readline() == "ready\n"
+            return server
+
+        yield serve
 
 
-def start(folder: Path, *arguments: str) -> subprocess.Popen[str]:
-    (folder / "report.py").write_text(REPORT)
-    command = [sys.executable, "-I", "-S", forkserver.__file__, str(folder / "report.py"), *arguments]
-    environment = {**os.environ, forkserver.VARIABLE: str(folder / "socket"), "MARK": arguments[-1]}
-    return subprocess.Popen(command, env=environment, cwd=folder, stdout=subprocess.PIPE, text=True)
+def start(folder: Path, text: str, *arguments: str) -> subprocess.Popen[str]:
+    program = folder / f"program{'-'.join(arguments)}.py"
+    program.write_text(text)
+    variables = {**os.environ, forkserver.VARIABLE: str(folder / "socket"), "MARK": "".join(arguments[-1:])}
+    command = [*forkserver.CLIENT, str(program), *arguments]
+    return subprocess.Popen(command, env=variables, cwd=folder, stdout=subprocess.PIPE, text=True)
 
 
-def test_a_forked_program_has_its_clients_environment_and_its_own_random_numbers(tmp_path, server):
-    programs = [start(tmp_path, "3", mark) for mark in ("a", "b")]
+def test_a_forked_program_has_its_clients_environment_and_its_own_random_numbers(tmp_path, serve):
+    server = serve("numpy.random", "torch")
+    programs = [start(tmp_path, REPORT, "3", mark) for mark in ("a", "b")]
     first, second = (json.loads(program.communicate()[0]) for program in programs)
 
     assert [program.returncode for program in programs] == [3, 3]
@@ -59,14 +77,65 @@ def test_a_forked_program_has_its_clients_environment_and_its_own_random_numbers
     assert not set(first["random"]) & set(second["random"])
 
 
+def test_the_server_of_the_services_has_no_thread_to_inherit_and_its_forks_draw_their_own_keys(tmp_path, serve):
+    server = serve(*SERVICES)
+
+    keys = [key for _ in range(2) for key in start(tmp_path, KEYS).communicate()[0].split()]
+
+    assert len(set(keys)) == 6
+    assert len(list(Path(f"/proc/{server.pid}/task").iterdir())) == 1
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-def test_a_program_ends_with_its_client(number, tmp_path, server):
-    program = start(tmp_path, "wait")
-    assert program.stdout is not None
-    assert program.stdout.readline()
+@pytest.mark.parametrize("receiver", ["client", "program"])
+def test_a_signal_ends_client_program_and_children_alike(tmp_path, serve, number, receiver):
+    server = serve()
+    client = start(tmp_path, WITH_A_CHILD)
+    program = int(client.stdout.readline())
 
-    program.send_signal(number)
+    os.kill(client.pid if receiver == "client" else program, number)
 
-    assert program.stdout.read() == "", "the program has closed its output"
-    assert program.wait() == (-number if number == signal.SIGKILL else 128 + number)
+    assert client.communicate()[0] == "", "all have closed their output"
+    assert client.returncode == -number
     assert server.poll() is None
+
+
+def test_a_program_can_handle_the_signal_that_its_client_receives(tmp_path, serve):
+    serve()
+    polite = (
+        "import signal, sys\nsignal.pthread_sigmask(signal.SIG_BLOCK, [15])\nprint()\nsignal.sigwait([15])\nexit(7)"
+    )
+    client = start(tmp_path, polite)
+    client.stdout.readline()
+
+    client.terminate()
+
+    client.communicate()
+    assert client.returncode == 7
+
+
+@pytest.mark.parametrize("killed", ["server", "client while the server is stopped"])
+def test_no_process_is_left_without_the_help_of_the_server(tmp_path, serve, killed):
+    server = serve()
+    client = start(tmp_path, WITH_A_CHILD)
+    assert client.stdout.readline()
+
+    if killed == "server":
+        server.kill()
+    else:
+        server.send_signal(signal.SIGSTOP)
+        client.kill()
+
+    assert client.communicate()[0] == "", "all have closed their output"
+    assert client.returncode == -signal.SIGKILL
+
+
+def test_without_a_server_the_client_becomes_the_program(tmp_path, serve):
+    server = serve()
+    server.kill()
+    server.wait()
+
+    client = start(tmp_path, "import os; print(os.getpid())")
+
+    assert int(client.communicate()[0]) == client.pid
+    assert client.returncode == 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import os
 import re
 import signal
@@ -11,7 +12,7 @@ import socket
 import subprocess
 import sys
 import threading
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -29,6 +30,10 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.probes import TERMINATION_LOG
 
 TRAINER = (sys.executable, "-m", "fedward_node.trainer")
+SERVICES = ("fedward_server.main", "fedward_node.gateway.main", "fedward_node.trainer.main")
+"""The modules of aggregator, gateway and trainer agent. Importing them starts no thread, and none imports torch."""
+SHARED_FORKSERVERS = "FEDWARD_SHARED_FORKSERVERS"
+"""Environment variable that names a folder of fork servers which outlive a run, as those of the tests do."""
 _BACKOFF = Backoff(first=0.2, cap=10.0)
 _OF_OPTIMISERS = "torch._dynamo"
 """torch imports this with the first optimiser, which takes as long as importing torch itself."""
@@ -68,7 +73,14 @@ class Addresses:
 
 
 class Commands:
-    """The commands of one attempt: the same programs as in a cluster."""
+    """The commands of one attempt: the same programs as in a cluster.
+
+    With `forkserver`, the path for a socket in a private folder, they start as forks where that is possible: training
+    programs from one server, and all other processes from a second one, which has imported no code of a job.
+
+    Attributes:
+        programs_socket: of the server for training programs, if there is one.
+    """
 
     def __init__(self, folder: Folder, attempt: Attempt, addresses: Addresses, forkserver: Path | None = None) -> None:
         self._folder, self._attempt, self._addresses = folder, attempt, addresses
@@ -76,14 +88,24 @@ class Commands:
         script = attempt.plan.model.script
         self._gpus = machine.share_gpus(machine.gpus(), attempt.plan.sites, script.processes if script else 1)
         self._modules = preloaded(attempt.plan)
-        self._forkserver = forkserver if self._modules and hasattr(os, "pidfd_open") else None
+        self.programs_socket = _socket_for(self._modules, forkserver)
+        self._services_socket = _socket_for(SERVICES, forkserver and forkserver.with_name("services"))
+
+    def forkservers(self) -> dict[Path, Command]:
+        """Return the fork servers that do not run yet, by their sockets."""
+        servers = {}
+        if self.programs_socket and (programs := self.forkserver()):
+            servers[self.programs_socket] = programs
+        if self._services_socket:
+            argv = forkserver_argv(self._services_socket, SERVICES)
+            servers[self._services_socket] = Command("services", argv, self._folder.log("services"), environment(1))
+        return {address: command for address, command in servers.items() if not address.exists()}
 
     def forkserver(self) -> Command | None:
-        """Import torch and MONAI once for all training programs; None if they import neither."""
-        if self._forkserver is None:
+        """Import torch and MONAI once for all training programs, if they use them; None if nothing is forked."""
+        if self.programs_socket is None:
             return None
-        arguments = ("-m", "fedward.forkserver", str(self._forkserver), *self._modules)
-        return replace(self._training("programs"), argv=(sys.executable, *arguments))
+        return replace(self._training("programs"), argv=forkserver_argv(self.programs_socket, self._modules))
 
     def initialise(self) -> Command:
         """Create the first model, without a GPU as at a hub."""
@@ -122,7 +144,8 @@ class Commands:
         )
 
     def _serving(self, name: str, *arguments: str) -> Command:
-        return Command(name, (sys.executable, *arguments), self._folder.log(name), environment(1))
+        argv = _through(self._services_socket, (sys.executable, *arguments))
+        return Command(name, argv, self._folder.log(name), environment(1))
 
     def _training(self, name: str, *arguments: str, gpus: str | None = None) -> Command:
         termination_log = self._folder.termination_log(name)
@@ -130,18 +153,49 @@ class Commands:
         variables = environment(self._threads) | {TERMINATION_LOG: str(termination_log)}
         if gpus is not None:
             variables[machine.VISIBLE_GPUS] = gpus
-        if self._forkserver is not None:
-            variables[forkserver.VARIABLE] = str(self._forkserver)
-        return Command(name, (*TRAINER, *arguments), self._folder.log(name), variables)
+        if self.programs_socket is not None:
+            variables[forkserver.VARIABLE] = str(self.programs_socket)
+        argv = _through(self._services_socket, (*TRAINER, *arguments))
+        return Command(name, argv, self._folder.log(name), variables)
 
 
 def forked(command: Command, server: Path | None) -> Command:
     """Let a fork server, if there is one, run a command of the form `python FILE ...` or `python -m MODULE ...`."""
     if server is None:
         return command
-    program = command.argv[2:] if command.argv[1] == "-m" else command.argv[1:]
     variables = {**command.environment, forkserver.VARIABLE: str(server)}
-    return replace(command, argv=(*forkserver.CLIENT, *program), environment=variables)
+    return replace(command, argv=_through(server, command.argv), environment=variables)
+
+
+def _through(server: Path | None, argv: tuple[str, ...]) -> tuple[str, ...]:
+    if server is None:
+        return argv
+    program = argv[2:] if argv[1] == "-m" else argv[1:]
+    return (*forkserver.CLIENT, "--socket", str(server), *program)
+
+
+def forkserver_argv(address: Path, modules: Sequence[str]) -> tuple[str, ...]:
+    """Return the command line of a fork server that imports these modules."""
+    return (sys.executable, "-m", "fedward.forkserver", str(address), *modules)
+
+
+def shared_socket(modules: Sequence[str]) -> Path | None:
+    """Return where a shared server of these modules listens, if there is one.
+
+    The name also depends on the interpreter and the variables that it reads at its start, which a fork cannot change.
+    """
+    if not (folder := os.environ.get(SHARED_FORKSERVERS)):
+        return None
+    at_start = sorted(each for each in environment(1).items() if each[0].startswith(("PYTHON", "LD_")))
+    identity = repr((forkserver.CLIENT, tuple(modules), at_start))
+    return Path(folder, hashlib.sha256(identity.encode()).hexdigest()[:8])
+
+
+def _socket_for(modules: Sequence[str], own: Path | None) -> Path | None:
+    if own is None or not forkserver.is_available():
+        return None
+    shared = shared_socket(modules)
+    return shared if shared and shared.exists() else own
 
 
 def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) -> None:
@@ -157,13 +211,18 @@ def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) 
 def preloaded(plan: Plan) -> list[str]:
     """Return the slow modules that a plan's training program imports."""
     if plan.model.is_built_in:
-        return [plan.model.program_module, _OF_OPTIMISERS]
+        return preloaded_for_task(plan.model.program_module)
     if plan.model.script is None:
         return [plan.model.program_module, "monai", _OF_OPTIMISERS]
     imported = re.compile(r"^\s*(?:import|from) (\w+)", re.MULTILINE)
     found = {name for text in plan.model.script.files.values() for name in imported.findall(text)}
     slow = sorted(found & {"lightning", "monai", "torch", "torchvision", "transformers"})
     return [*slow, _OF_OPTIMISERS] if slow else []
+
+
+def preloaded_for_task(program: str) -> list[str]:
+    """Return the slow modules of a built-in task's program."""
+    return [program, _OF_OPTIMISERS]
 
 
 def environment(threads: int) -> dict[str, str]:
@@ -225,7 +284,7 @@ class Supervisor:
         """
         failures = 0
         while True:
-            code = await self._run(command)
+            code = await self.run(command)
             if code in final:
                 return code
             failures += 1
@@ -240,7 +299,8 @@ class Supervisor:
         for group in tuple(self._groups):
             _kill_group(group)
 
-    async def _run(self, command: Command) -> int:
+    async def run(self, command: Command) -> int:
+        """Run a process once and return its code; cancelling this stops it."""
         process = self._start(command)
         ended = asyncio.ensure_future(_ended(process))
         try:

@@ -71,6 +71,7 @@ _GRACE_S = 5.0
 """How long processes may take to finish by themselves once the job is over."""
 _POLL_S = 2.0
 _STOP_POLL_S = 0.2
+_START_POLL_S = 0.02
 
 _Task = asyncio.Task[int]
 
@@ -255,7 +256,7 @@ class _Run:
             await asyncio.to_thread(write_report, self.folder.out)
 
     async def _federate(self, afterwards: AsyncExitStack) -> Result:
-        """Train the federation and deliver its model. The fork server runs until `afterwards` is closed."""
+        """Train the federation and deliver its model. The fork servers run until `afterwards` is closed."""
         plan, now = self.attempt.plan, datetime.now(UTC)
         socket = Path(afterwards.enter_context(tempfile.TemporaryDirectory(prefix="fedward-")), "programs")
         with Ports() as ports:
@@ -269,9 +270,7 @@ class _Run:
             write_job_tokens(self.folder, self.job, self.attempt, addresses.aggregator, now)
             self._write(Ending("Running"))
             commands = Commands(self.folder, self.attempt, addresses, socket)
-            if forkserver := commands.forkserver():
-                afterwards.push_async_callback(_stop, asyncio.ensure_future(self.supervisor.keep(forkserver, ())))
-                self.forkserver = socket
+            await self._start_forkservers(commands, afterwards)
             tasks = self._start(commands)
             observer = asyncio.ensure_future(
                 observe(addresses.aggregator, hub, plan, self.attempt.number, self._observed)
@@ -294,6 +293,16 @@ class _Run:
         self.tensorboard.write(self.history.records, [], is_over=True)
         parameters = await asyncio.to_thread(deliver, self.folder, plan, self.history.status)
         return self._write(Ending("Completed", datetime.now(UTC), None, problems, parameters))
+
+    async def _start_forkservers(self, commands: Commands, afterwards: AsyncExitStack) -> None:
+        """Wait until the servers listen. One that ends is not restarted: processes then start without it."""
+        missing = commands.forkservers()
+        servers = {socket: asyncio.ensure_future(self.supervisor.run(each)) for socket, each in missing.items()}
+        afterwards.push_async_callback(_stop, *servers.values())
+        for socket, server in servers.items():
+            while not (socket.exists() or server.done()):
+                await asyncio.wait({server}, timeout=_START_POLL_S)
+        self.forkserver = commands.programs_socket
 
     def _first_model_problems(self) -> Iterator[Problem]:
         """Yield a warning if noise changes tensors that the program has frozen, or `model.initial` did not fit."""
