@@ -1,10 +1,13 @@
 """Resources that an API server stored under the definitions of an earlier release."""
 
 import json
+import subprocess
+import sys
+from base64 import b64decode
 from contextlib import contextmanager
 
 import pytest
-from hack.federation.commands import kubectl_of, run_kubectl
+from hack.federation.commands import environment, kubectl_of, run_kubectl
 from hack.federation.operators import POLICY, ROOT, resource
 from hack.kube.build import MISSING, binaries
 from hack.kube.control_plane import ControlPlane
@@ -15,6 +18,7 @@ from tests.cluster.test_custom_resources import SITE_JOB, changed
 from fedward_cli.cluster.kubectl import ClusterError
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.policy import SitePolicySpec
+from fedward_operator.hub.backup import read_record, restored_status
 
 pytestmark = pytest.mark.cluster
 
@@ -36,10 +40,34 @@ OLD_POLICY = resource("SitePolicy", "north", "default", POLICY | OLD_FIELDS)
 TODAYS_JOB = changed(AUTOMATIC, {"metadata.name": "new", "spec.training.augmentation.translation": 0.1})
 TODAYS_POLICY = resource("SitePolicy", "new", "default", POLICY | {"cpuFallback": True})
 PART = changed(SITE_JOB, {"spec.resources.gpu.count": 1})
+HUB = (
+    {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "fedward-hub"}, "data": {"authority": "ca"}},
+    {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ca"}, "stringData": {"tls.key": "its key"}},
+)
+
+RECORD_AND_DUMP = """
+import json
+from fedward_cli.cluster.kubectl import kubectl
+from fedward_cli.main import main
+from fedward_operator import naming
+from fedward_operator.hub.backup import record_of
+from tests.unit.operator.hub.factories import SimulatedJob, aggregator, progress, site_jobs
+
+reported = progress(metrics={"dice": 0.7})
+reported.latest.round, reported.latest.digest = 1, bytes(32)
+simulated = SimulatedJob().started().after(60, aggregator=aggregator(), site_jobs=site_jobs(), progress=reported)
+statuses = {"stored": simulated.status, "automatic": simulated.after(60, aggregator=aggregator(complete=True)).status}
+for name, status in statuses.items():
+    patch = ["--subresource=status", "--type=merge", "-p", json.dumps({"status": status})]
+    job = json.loads(kubectl(["patch", "fjob", name, *patch, "-o", "json"]))
+    kubectl(["annotate", "fjob", name, f"{naming.RECORD}={record_of(job, 'the uid of ' + name)}"])
+main()
+"""
+"""Gives a running and a completed job the status and the record that a release's operator writes; runs its command."""
 
 
 @contextmanager
-def upgraded(folder, definitions, documents):
+def upgraded(folder, definitions, documents, before_upgrade=lambda plane: None):
     """Yield kubectl for an API server that stored documents under earlier definitions, and now has today's."""
     if binaries() is None:
         pytest.skip(MISSING)
@@ -52,6 +80,7 @@ def upgraded(folder, definitions, documents):
         run(["wait", "--for=condition=Established", "crd", "--all", f"--timeout={PATIENCE_S}s"])
         for document in documents:
             run(["apply", "-f", "-"], json.dumps(document))
+        before_upgrade(plane)
         run(["apply", "--server-side", "-f", str(ROOT / "charts/common/files/crds")])
         new = {"apiVersion": "v1", "kind": "List", "items": [TODAYS_JOB, TODAYS_POLICY]}
         trial = ("apply", "--dry-run=server", "-f", "-")
@@ -134,3 +163,35 @@ def test_resources_of_a_release_keep_every_field_and_can_be_applied_again(tmp_pa
                 run([*command, "-f", "-"], json.dumps(document))
         with pytest.raises(ClusterError, match="immutable"):
             run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.training.augmentation.translation": 0.1})))
+
+
+def test_the_jobs_in_a_dump_of_version_0_3_are_restored_as_the_same_jobs(tmp_path):
+    """A new default in the definition of jobs would change the digest in their records, and they would start over."""
+    release = releases.VERSIONS["0.3.0"]
+    tree, dump = releases.unpacked(release), tmp_path / "hub.json"
+
+    def back_up(plane):
+        variables = environment(plane) | {"PYTHONPATH": releases.environment(release)["PYTHONPATH"]}
+        command = [sys.executable, "-c", RECORD_AND_DUMP, "dump", "-n", "default"]
+        dump.write_bytes(subprocess.check_output(command, env=variables, cwd=tree))
+
+    with upgraded(tmp_path, [tree / "charts/common/files/crds"], (*HUB, JOB, AUTOMATIC), back_up) as run:
+        run(["delete", "fjob/stored", "fjob/automatic", "secret/ca"])
+        run(["apply", "--server-side", "--force-conflicts", "-f", str(dump)])
+
+        assert b64decode(json.loads(run(["get", "secret", "ca", "-o", "json"]))["data"]["tls.key"]) == b"its key"
+        restored = {}
+        for name in ("stored", "automatic"):
+            record = read_record(json.loads(run(["get", "fjob", name, "-o", "json"])))
+            FederatedJobSpec.model_validate(write_status(run, "fjob", name, **restored_status(record)))
+            restored[name] = json.loads(run(["get", "fjob", name, "-o", "json"]))["status"]
+
+    running, completed = restored["stored"], restored["automatic"]
+    assert (running["jobUid"], running["planDigest"], running["attempt"]) == ("the uid of stored", "d" * 64, 2)
+    assert (completed["jobUid"], completed["attempt"], completed["metrics"]) == (
+        "the uid of automatic",
+        1,
+        {"dice": 0.7},
+    )
+    assert "Completed" in [each["type"] for each in completed["conditions"]]
+    assert running["model"]["round"] == completed["model"]["round"] == 1
