@@ -11,7 +11,7 @@ LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process cluster kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process cluster extended kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -47,12 +47,12 @@ demo: $(DEMO_READY) ## four synthetic hospitals train one model on this machine,
 	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
 
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process' $(QUICK)
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process and not extended' $(QUICK)
 
-test: static unit process cluster ## every check, and the tests that need no containers
+test: static unit process cluster ## every check, and the tests that need no containers, except `make extended`
 	@echo "Passed. Skipped tests, and what they need:"
 	@grep -h . $(SKIPPED)/* || echo "    none"
-	@echo "Not included: make e2e, upgrade and tutorial (as root, after make kube nodes), make kueue, make gpu"
+	@echo "Not included: make extended, make e2e, upgrade and tutorial (as root, after make kube nodes), make kueue, make gpu"
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports docs
@@ -64,12 +64,14 @@ types: setup
 imports: setup
 	@$(BIN)/lint-imports
 unit: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e'
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e and not extended'
 # Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
 process: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m process
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m 'process and not extended'
 cluster: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
+extended: setup ## federations of mixed releases, their stored runs, and simulations of the coverage of intervals
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -n 2 -m extended
 kueue: setup    ## test trainers behind a real Kueue, which is built first (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions

@@ -1,4 +1,4 @@
-"""A finished run, an MLflow server, and a hub with hospitals."""
+"""Shared fork servers, a finished run, an MLflow server, and a hub with hospitals."""
 
 from __future__ import annotations
 
@@ -10,11 +10,39 @@ from pathlib import Path
 import pytest
 from tests.process.hospital import Hospital
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
+from tests.process.shared_servers import Share, shared_servers
 from tests.process.toy_federation import federate
 
-from fedward_cli.local.processes import Ports
+from fedward_cli.local.processes import SERVICES, SHARED_FORKSERVERS, Ports, preloaded_for_task
 from fedward_cli.records import Result
 from fedward_cli.tracking.track import ENVIRONMENT
+from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
+
+
+@pytest.fixture(scope="session", autouse=True)
+def share() -> Iterator[Share]:
+    """Runs fork their aggregator, gateways, agents and programs without torch from servers of this worker."""
+    with shared_servers() as share:
+        share(SERVICES)
+        share([])
+        yield share
+
+
+@pytest.fixture(scope="session")
+def segmentation_server(share: Share) -> None:
+    """Each task has its own server, because the programs import different parts of MONAI."""
+    share(preloaded_for_task(SEGMENTATION.program))
+
+
+@pytest.fixture(scope="session")
+def classification_server(share: Share) -> None:
+    share(preloaded_for_task(CLASSIFICATION.program))
+
+
+@pytest.fixture
+def own_servers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The test's runs start and stop their own fork servers, as a user's do."""
+    monkeypatch.delenv(SHARED_FORKSERVERS)
 
 
 @pytest.fixture(scope="session")

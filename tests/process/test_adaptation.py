@@ -11,7 +11,7 @@ from tests.unit.cli.scans import LABELS, write_site
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit import verify
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
 
 PATIENTS = [f"patient{number}" for number in range(12)]
 # So short that further steps are sure to gain.

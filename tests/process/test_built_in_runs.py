@@ -60,18 +60,24 @@ def begin_and_finish(release, out, *arguments):
     return [(each["region"], each["value"]) for each in json.loads((out / "labels.json").read_text())]
 
 
+@pytest.mark.extended
+@pytest.mark.usefixtures("segmentation_server")
 def test_an_automatic_run_that_e22cf7d8_began_is_finished(tmp_path):
     site = write_site(tmp_path / "north")
     labels = begin_and_finish("e22cf7d8", tmp_path / "out", site, f"--rounds={ROUNDS}", "--set=training.localSteps=4")
     assert dict(labels) == LABELS
 
 
+@pytest.mark.extended
+@pytest.mark.usefixtures("segmentation_server")
 def test_a_run_without_a_source_that_6f818f8_began_is_finished(tmp_path):
     site = write_site(tmp_path / "north")
     labels = begin_and_finish("6f818f8", tmp_path / "out", site, *(f"--set={each}" for each in SMALL))
     assert dict(labels) == LABELS
 
 
+@pytest.mark.extended
+@pytest.mark.usefixtures("segmentation_server")
 def test_a_run_that_91788e6_began_is_finished(tmp_path):
     list(write_sites(tmp_path, [Site("north", (4, 0), (1, 0), blur=0, noise=0.05)], 16))
     job = tmp_path / "job.yaml"
@@ -82,6 +88,7 @@ def test_a_run_that_91788e6_began_is_finished(tmp_path):
     assert labels == [("wt", 2), ("tc", 1), ("et", 3)]
 
 
+@pytest.mark.usefixtures("own_servers")
 def test_an_automatic_run_shows_warnings_and_the_score_of_each_label(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
     site = write_site(tmp_path / "north", [f"P{patient:02}_TP{visit}" for patient in range(3) for visit in range(6)])

@@ -20,7 +20,7 @@ from fedward_cli.records import read_result, read_rounds
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
 
 
 def fedward(*arguments):

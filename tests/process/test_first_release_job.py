@@ -17,7 +17,7 @@ from fedward_cli.local.processes import Ports, environment
 from fedward_cli.study.audit_summary import Summary
 from fedward_node.gateway.audit import read_records, verify
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 
 PREPARE = """
 import json, pathlib, sys, types

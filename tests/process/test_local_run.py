@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import numpy as np
 import pytest
 from hack.kube.waiting import PATIENCE_S
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
@@ -18,6 +19,7 @@ from tests.process.toy_federation import PROGRAM, SITES, documents, federate
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
+from fedward_cli.local.processes import SHARED_FORKSERVERS
 from fedward_cli.local.run import run_local
 from fedward_cli.records import METRICS, Result, read_result, read_rounds
 from fedward_node.gateway.audit import verify
@@ -26,6 +28,7 @@ from fedward_protocol.tensors import read_tensors
 pytestmark = pytest.mark.process
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
+ONE_SITE = ("sites.names=[north]",)
 FAILING = """
 import fedward
 import numpy as np
@@ -39,15 +42,16 @@ for task in federation:
 
 
 def processes_of(out: Path) -> list[int]:
-    """Find the running processes whose command line names the run's folder."""
+    """Find the running processes whose command line names the run's folder, and the forks that write to its logs."""
     found = []
     for entry in Path("/proc").glob("[0-9]*"):
         try:
             command = (entry / "cmdline").read_bytes()
             state = (entry / "stat").read_text().rpartition(")")[2].split()[0]
+            output = (entry / "fd/1").readlink()
         except OSError:
             continue
-        if f"{out}/run".encode() in command and state != "Z":
+        if (f"{out}/run".encode() in command or output.parent == out / "logs") and state != "Z":
             found.append(int(entry.name))
     return found
 
@@ -79,6 +83,7 @@ def until(started: subprocess.Popen[str], text: str) -> None:
     assert any(text in line for line in iter(started.stdout.readline, "")), f"the run ended without {text!r}"
 
 
+@pytest.mark.usefixtures("own_servers")
 def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> None:
     sites = []
     for name in ("north", "south"):
@@ -106,6 +111,32 @@ def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> Non
         assert " stopped" in (out / "logs" / f"{process}.log").read_text().splitlines()[-1], "it was killed"
 
 
+def test_without_forks_the_processes_start_as_in_pods_and_train_the_same_model(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    forked = federate(tmp_path / "forked", overrides=ONE_SITE)
+    monkeypatch.delenv(SHARED_FORKSERVERS)
+    monkeypatch.delattr(os, "pidfd_open")  # as on macOS
+
+    plain = federate(tmp_path / "plain", overrides=ONE_SITE)
+
+    assert plain.model is not None
+    assert forked.model is not None
+    assert plain.model.digest == forked.model.digest
+    assert not {"services.log", "programs.log"} & {log.name for log in (tmp_path / "plain/out/logs").iterdir()}
+
+
+def test_gateways_that_are_forks_of_one_server_add_different_noise(tmp_path: Path) -> None:
+    settings = (*ONE_SITE, "rounds.count=1", "privacy.filters=[{name: gaussianNoise, maxNorm: 0.001, multiplier: 5}]")
+    models = []
+    for name in ("first", "second"):
+        federate(tmp_path / name, overrides=settings)
+        assert not (tmp_path / name / "out/logs/services.log").exists(), "it has used the shared server"
+        models.append(read_tensors(tmp_path / name / "out/run/aggregator/models/00001.safetensors")["b"])
+
+    assert abs(np.corrcoef(*models)[0, 1]) < 0.05, "16 standard deviations for 100,000 values"
+
+
 def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Path) -> None:
     original, first = ran
     out = shutil.copytree(original, tmp_path / "out")
@@ -115,10 +146,11 @@ def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Pa
     assert points_of(out / "tensorboard" / "north") == [0, 1, 2, 3]
 
 
-def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
+def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     out, undisturbed = tmp_path / "out", tmp_path / "undisturbed"
     expected = federate(undisturbed, overrides=("rounds.count=20",))
     command = [*FEDWARD, "run", str(documents(tmp_path).path), "--rounds", "20", "--out", str(out)]
+    monkeypatch.delenv(SHARED_FORKSERVERS)  # the run's own fork servers must end with it too
 
     stopped = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
     until(stopped, "round 2/20")
@@ -165,7 +197,7 @@ def test_a_job_whose_initial_model_fails_ends_with_the_reason(tmp_path: Path) ->
     program = tmp_path / "imports.py"
     program.write_text("import fedward\nimport nowhere\nfedward.connect({})\n")
 
-    result = federate(tmp_path, program=program)
+    result = federate(tmp_path, overrides=ONE_SITE, program=program)
 
     assert result.failure is not None
     why = "the program needs the Python package nowhere, which is not installed in the trainer image"

@@ -279,7 +279,7 @@ def test_a_job_completes_while_the_server_does_not_answer(tmp_path: Path, proxy:
         proxy.before = lambda request: is_back.wait() and None
     view = ObservedOutput(recover)
     settings = (f"tracking.mlflow.uri={proxy.address}", f"tracking.mlflow.experiment={tmp_path.name}")
-    result = federate(tmp_path, view, settings)
+    result = federate(tmp_path, view, (*settings, "sites.names=[north]"))
     assert (result.state, result.rounds_done, answered_before) == ("Completed", 3, [])
     assert view.position(": Completed") < view.position("logged to")
     client = MlflowClient(proxy.address)

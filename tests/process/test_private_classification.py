@@ -14,7 +14,7 @@ from tests.unit.imaging.classification.factories import (
 
 from fedward_cli.records import read_result
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
 
 SITES = ("south", "west")
 

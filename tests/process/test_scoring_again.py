@@ -25,6 +25,7 @@ def scores_at(site, result):
     return scores
 
 
+@pytest.mark.usefixtures("segmentation_server")
 def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_sites(tmp_path):
     north = write_site(tmp_path / "north", [f"patient{number}" for number in range(8)])
     south = write_site(tmp_path / "south", spacing=(2, 2, 2))
@@ -35,6 +36,7 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     assert scores_at("south", again) == scores_at("south", read_result(tmp_path / "first"))
 
 
+@pytest.mark.usefixtures("classification_server")
 def test_a_classifier_of_grey_pictures_is_scored_in_grey_and_at_its_threshold(tmp_path):
     published_backbone()
     write_pictures(tmp_path / "north", 0, 30)

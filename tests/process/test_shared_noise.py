@@ -7,7 +7,7 @@ import pytest
 from tests import releases
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
 
 SITES = ("east", "north", "south")
 SETTINGS = (

@@ -70,6 +70,7 @@ def check_model(path, sites, tolerance=1e-5):
         np.testing.assert_allclose(model[name], values, rtol=0, atol=0 if name in ("backbone", "own") else tolerance)
 
 
+@pytest.mark.extended
 def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path):
     model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "gateway-north"})
     check_model(model, SITES)
@@ -78,6 +79,7 @@ def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path)
     assert updates["south"].nbytes_down == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
 
 
+@pytest.mark.extended
 def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_path):
     model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "trainer-north"}, "aggregation.secure=true")
     check_model(model, SITES)
@@ -85,11 +87,13 @@ def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_pat
     assert len({update.release.nbytes_in for update in updates.values()}) == 1
 
 
+@pytest.mark.extended
 def test_a_new_site_works_with_an_old_hub(tmp_path):
     model, _ = run_mixed(tmp_path, {"aggregator"}, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
     check_model(model, ["north"])
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("old", [{"aggregator"}, {"gateway-north", "trainer-north"}], ids=["hub", "site"])
 def test_version_0_2_exchanges_only_changes_with_this_one(tmp_path, old):
     model, updates = run_mixed(tmp_path, old, *ALONE, release=releases.VERSIONS["0.2.0"])

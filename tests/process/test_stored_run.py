@@ -9,7 +9,7 @@ from tests.process.toy_federation import documents
 from fedward_cli.records import read_closed, read_result
 from fedward_node.gateway.audit import verify
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.extended]
 
 SETTINGS = ("sites.names=[south]", "privacy.filters=[{name: gaussianNoise, maxNorm: 1, multiplier: 20}]")
 

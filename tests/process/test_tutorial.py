@@ -7,7 +7,7 @@ import pytest
 from tests import tutorials
 from tests.unit.cli.scans import LABELS, write_site
 
-pytestmark = [pytest.mark.process, pytest.mark.torch]
+pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
 
 SHORT = " --rounds 1 --set training.localSteps=2"
 
