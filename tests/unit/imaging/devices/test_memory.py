@@ -20,8 +20,8 @@ def traced_peak(plan):
     from torch.utils._python_dispatch import TorchDispatchMode
     from torch.utils._pytree import tree_leaves
 
-    from fedward_imaging.segmentation.losses import compute_loss
-    from fedward_imaging.segmentation.networks import build_network, forward
+    from fedward_imaging.segmentation.losses import supervised_loss
+    from fedward_imaging.segmentation.networks import build_network, supervised_logits
     from fedward_imaging.segmentation.specification import volume_patch
 
     seen = weakref.WeakSet()
@@ -53,7 +53,7 @@ def traced_peak(plan):
     with Tracer() as tracer:
         images = torch.empty(size, len(plan.data.modalities), *volume_patch(plan), device="meta")
         regions = torch.empty(size, len(plan.data.regions), *volume_patch(plan), dtype=torch.uint8, device="meta")
-        compute_loss(forward(network, images, plan), regions, plan.training).backward()
+        supervised_loss(supervised_logits(network, images, plan), regions, plan.training).backward()
     # Weights, gradients and Adam's two moments are in single precision.
     return tracer.peak + 16 * sum(each.numel() for each in network.parameters())
 
