@@ -125,7 +125,10 @@ def supervised_logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan
         return [forward(network, images, plan)]
     is_flat = len(plan.training.patch) == 2
     finest = network.output_block(network.skip_layers(images[..., 0] if is_flat else images))
-    return [logits[..., None] if is_flat else logits for logits in (finest, *network.heads)]
+    stages = [finest, *network.heads]
+    # Its layers share this list, which would keep the graph of a skipped step in memory throughout the next one.
+    network.heads[:] = [torch.empty(0)] * len(network.heads)
+    return [logits[..., None] if is_flat else logits for logits in stages]
 
 
 def check_network(plan: Plan) -> None:

@@ -40,6 +40,23 @@ def test_deep_supervision_trains_the_lower_head_and_the_model_predicts_without_i
     assert load_network(plan, first)(torch.zeros(1, 1, *patch)).shape == (1, 3, *patch)
 
 
+def test_a_network_with_deep_supervision_does_not_keep_the_graph_of_a_skipped_step():
+    import weakref
+
+    import torch
+    from monai.networks.nets import DynUNet
+
+    from fedward_imaging.segmentation.networks import supervised_logits
+
+    network = DynUNet(3, 1, 2, [3] * 3, [1, 2, 2], [2, 2], filters=[2] * 3, deep_supervision=True)
+    for _ in range(2):
+        stages = supervised_logits(network, torch.zeros(1, 1, 8, 8, 8), a_plan(patch=[8, 8, 8]))
+        assert [each.shape[-1] for each in stages] == [8, 4]
+        lower = weakref.ref(stages[1])
+        del stages
+        assert lower() is None
+
+
 def test_the_loss_with_deep_supervision_is_monais():
     import torch
     from monai.losses import DeepSupervisionLoss, DiceCELoss
