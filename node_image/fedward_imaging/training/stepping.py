@@ -120,7 +120,8 @@ class Stepper:
     def restore(self, state: dict[str, Any]) -> None:
         """Continue from those parts of an earlier `state` that are given."""
         for name in self._stateful.keys() & state.keys():
-            self._stateful[name].load_state_dict(state[name])
+            if state[name]:  # a card with bfloat16 saves an empty scaler, which one with float16 would refuse
+                self._stateful[name].load_state_dict(state[name])
 
     def step(
         self,

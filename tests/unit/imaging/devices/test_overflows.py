@@ -156,3 +156,18 @@ def test_without_float16_the_first_loss_that_is_not_finite_ends_the_training(new
     with pytest.raises(RefusedError, match="the loss became nan"):
         site.take_round(16)
     assert len(site.steps) == 1
+
+
+def test_a_round_that_began_without_float16_continues_on_another_card_with_it():
+    import torch
+
+    from fedward_imaging.training.stepping import Precision, Stepper
+
+    network = torch.nn.Linear(1, 1)
+    training = a_plan().training
+    before, after = (Precision(torch.device("cpu"), half) for half in (torch.bfloat16, torch.float16))
+    saved = Stepper(network, torch.optim.SGD(network.parameters()), before, training, 2).state()
+
+    Stepper(network, torch.optim.SGD(network.parameters()), after, training, 1).restore(saved)
+
+    assert after.loss_scale() == FIRST_SCALE
