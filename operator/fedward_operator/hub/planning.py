@@ -115,9 +115,11 @@ def configured(
     """
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     # The job's own image may be built on any release.
-    releases = [_release(each) for each in (versions if job.spec.image is None else [""])]
+    versions = list(versions) if job.spec.image is None else [""]
+    releases = [_release(each) for each in versions]
     has_sites_of_0_3 = any(each < (0, 4) for each in releases)
     job, inherited = _inheriting(job, earlier, statistics, has_sites_of_0_3=has_sites_of_0_3)
+    _check_deep_supervision(job.spec, versions)
     auto = job.spec.model.auto
     if auto is None:
         return job, inherited.choices
@@ -163,6 +165,16 @@ def _inheriting(
     if inherited.choices:
         job = job.model_copy(update={"spec": FederatedJobSpec.model_validate(inherited.spec)})
     return job, inherited
+
+
+def _check_deep_supervision(spec: FederatedJobSpec, versions: Iterable[str]) -> None:
+    """Refuse a network that a site of 0.3 would build, and whose stacked outputs it would then take for one."""
+    network = spec.model.network
+    if network is None or not network.args.get("deep_supervision") or spec.rounds.count == 0:
+        return
+    if any(_release(each) < (0, 4) for each in versions if each):
+        message = "the network has deep supervision, which needs version 0.4; upgrade older sites, or leave them out"
+        raise UnresolvableError(FieldError(("spec", "model", "network"), message))
 
 
 def _release(version: str) -> tuple[int, int]:

@@ -24,14 +24,15 @@ OTHER_PICTURES = site((200, 400), channels=("red", "green", "blue"))
 COLOUR_HOSPITAL = hospital(channels=("red", "green", "blue"))
 
 
-def planned(statistics, earlier=None, model=None, **given):
+def planned(statistics, earlier=None, model=None, versions=(), **given):
     """Return the plan of a job at one site, and its warnings."""
     model = (model or {}) | ({"initial": {"job": "earlier"}} if earlier else {})
     spec = job_spec([statistics], model=model, **given)
     spec["model"] = {field: value for field, value in spec["model"].items() if value is not None}
     metadata = {"name": "job", "namespace": "default", "uid": "0123456789"}
     document = {"apiVersion": "fedward.io/v1alpha1", "kind": "FederatedJob", "metadata": metadata, "spec": spec}
-    job, _ = configured(FederatedJob.model_validate(document), named([statistics]), has_gpu=False, earlier=earlier)
+    written = FederatedJob.model_validate(document)
+    job, _ = configured(written, named([statistics]), has_gpu=False, versions=versions, earlier=earlier)
     plan = resolve(job, {"north": {}}, None, "example.org", "e" * 64 if "initial" in model else None)
     return plan, cautions(spec, plan, earlier)
 
@@ -154,3 +155,14 @@ def test_weights_of_unknown_preparation_or_without_their_local_layers_get_a_warn
 
     assert unknown.startswith("nothing records how model.initial prepares its scans")
     assert incomplete.startswith("model.initial lacks the trained values of output_block.*")
+
+
+@pytest.mark.parametrize("model", [None, EXPLICIT])
+def test_a_site_of_0_3_may_score_a_model_with_deep_supervision_but_not_train_it(model):
+    earlier = EarlierModel(plan_for(VOLUMES), None)
+
+    for versions, count in ((["0.4.0", "0.3.0"], 0), (["0.4.0", ""], 20)):
+        plan, _ = planned(VOLUMES, earlier, model, versions, rounds={"count": count})
+        assert plan.model.network.args["deep_supervision"]
+    with pytest.raises(UnresolvableError, match="upgrade older sites"):
+        planned(VOLUMES, earlier, model, ["0.4.0", "0.3.0"], rounds={"count": 20})
