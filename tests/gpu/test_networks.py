@@ -15,10 +15,11 @@ from tests.unit.node.trainer.brats_folders import a_plan
 
 pytestmark = [pytest.mark.gpu, pytest.mark.torch]
 
+STAGES = {"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2]}
 SMALL = {
     "AttentionUnet": ({"channels": [4, 8, 16], "strides": [2, 2]}, [16, 16, 16]),
     "BasicUNet": ({"features": [4] * 6}, [32, 32, 16]),
-    "DynUNet": ({"kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2]}, [16, 16, 16]),
+    "DynUNet": (STAGES | {"deep_supervision": True}, [16, 16, 16]),
     "HighResNet": ({}, [8, 8, 8]),
     "MobileNetUNet": ({}, [32, 32, 1]),
     "ResNetUNet": ({}, [32, 32, 1]),
@@ -61,7 +62,8 @@ def test_segmentation(name, device, has_computed, tmp_path):
     from fedward_imaging.segmentation.networks import forward, load_network
 
     args, patch = SMALL[name]
-    small = models.organ_plan(patch=patch, batchSize=2, localSteps=2, spacing=[3, 3, 3], augmentation=EVERY_CHANGE)
+    changes = EVERY_CHANGE | {"blur": 1}
+    small = models.organ_plan(patch=patch, batchSize=2, localSteps=2, spacing=[3, 3, 3], augmentation=changes)
     plan = a_plan(model={"network": {"name": name, "args": args}}, data=small.data, training=small.training)
 
     assert train(plan, models.organ_dataset(tmp_path / "data"), tmp_path)["steps"] == 2

@@ -41,7 +41,7 @@ def work(network, plan, cases, folder):
     "plan",
     [
         models.organ_plan(activation="softmax", spacing=[1.8, 1.3, 1.6], largestComponent=["spleen"]),
-        models.organ_plan(activation="sigmoid", optimizer={"name": "SGD"}, augmentation=EVERY_CHANGE),
+        models.organ_plan(activation="sigmoid", optimizer={"name": "SGD"}, augmentation=EVERY_CHANGE | {"blur": 1}),
         models.organ_plan(differentialPrivacy={"noiseMultiplier": 2}),
         with_network("ResNetUNet", SLICES),
         with_network("MobileNetUNet", SLICES),
