@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeAlias
 
@@ -9,6 +10,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 Box: TypeAlias = tuple[slice, ...]
+
+BLOCK_VOXELS = 64**3
+"""Worked on at once: a few arrays of this size fit into a processor's cache."""
 
 
 def whole(shape: Sequence[int]) -> Box:
@@ -42,6 +46,11 @@ def intersection(one: Box, other: Box) -> Box | None:
 def relative(box: Box, outer: Box) -> Box:
     """Return a box as an index of the array that holds only `outer`."""
     return tuple(slice(a.start - b.start, a.stop - b.start) for a, b in zip(box, outer, strict=True))
+
+
+def blocks_of(shape: Sequence[int]) -> Iterator[Box]:
+    """Divide an array into boxes of at most `BLOCK_VOXELS`."""
+    return halved_until(whole(shape), lambda box: math.prod(shape_of(box)) <= BLOCK_VOXELS)
 
 
 def halved_until(box: Box, fits: Callable[[Box], bool]) -> Iterator[Box]:

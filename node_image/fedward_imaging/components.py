@@ -6,13 +6,18 @@ import numpy as np
 from numpy.typing import NDArray
 from scipy import ndimage
 
-from fedward_imaging.boxes import bounding_box
+from fedward_imaging.boxes import BLOCK_VOXELS, bounding_box
 
 
 def components(mask: NDArray[np.bool_]) -> tuple[NDArray[np.int32], NDArray[np.intp]]:
     """Return a map of the components, numbered from 1, and the number of voxels in each."""
-    numbered, _ = ndimage.label(mask, np.ones((3,) * mask.ndim))
-    return numbered, np.bincount(numbered.ravel())[1:]
+    numbered, count = ndimage.label(mask, np.ones((3,) * mask.ndim))
+    sizes = np.zeros(count + 1, np.intp)
+    flat = numbered.ravel(order="K")
+    step = max(BLOCK_VOXELS, count)
+    for start in range(0, flat.size, step):  # bincount copies its input into 8 bytes a voxel
+        sizes += np.bincount(flat[start : start + step], minlength=count + 1)
+    return numbered, sizes[1:]
 
 
 def largest_component(mask: NDArray[np.bool_]) -> NDArray[np.bool_]:

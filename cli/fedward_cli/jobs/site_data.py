@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from fedward_imaging.datasets.splits.notices import Notice
 
 _MAX_THREADS = 4
-"""Each holds a scan in memory."""
+"""The memory budget may allow fewer."""
 
 
 def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:

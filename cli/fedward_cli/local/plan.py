@@ -19,6 +19,7 @@ from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
+from fedward_cli.local.preparation import estimated_preparation, memory_warnings
 from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
 from fedward_cli.tasks import unused_fields
 from fedward_operator.api import deprecated
@@ -60,6 +61,8 @@ def plan_document(job: JobFile) -> str:
     if model is not None:
         required = {site: policy.spec.privacy.required_filters for site, policy in job.policies.items()}
         document["traffic"] = traffic(plan, model, required)
+    if estimates := estimated_preparation(job, plan):
+        document["estimatedPreparation"] = estimates
     document["guarantees"] = guarantees(job, plan)
     if job.configuration:
         document["choices"] = [each.model_dump(mode="json") for each in job.configuration.choices]
@@ -93,6 +96,7 @@ def caveats(job: JobFile) -> Iterator[str]:
     if not job.needs_hub:
         yield from (f"warning: {each}" for each in privacy_warnings(job, job.plan(), job.site_data))
         yield from (f"warning: {each}" for each in subgroup_warnings(job, job.plan()))
+        yield from (f"warning: {each}" for each in memory_warnings(job, job.plan()))
     yield from (f"note: {note}" for note in notes(job))
     if job.needs_hub:
         yield "note: the plan depends on statistics, sites or a ConfigMap at the hub; --site NAME=DIR uses local data"

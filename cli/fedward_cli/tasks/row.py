@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fedward_autoconfig.footprint import Footprint, ScanSize
 from fedward_cli.records.result import TaskRecord
 from fedward_protocol.plan import Plan
 
@@ -30,6 +31,7 @@ class TaskCommands:
         prediction_folder: the name that is suggested for its `--out`.
         cautions: returns what its updates reveal without noise, if more is known of that than for any update.
         unused_fields: returns the paths of fields that apply to the task, but have no effect on this plan.
+        footprint: estimates what preparing a scan takes, given the share that is not zero; None without an estimate.
         note_data: stores in a run's folder what prediction needs to know of the sites' data sets, the largest first.
         has_examples: whether the report shows example cases, which `write_examples` of its program draws.
         has_private_baselines: whether `--baselines` works with differential privacy.
@@ -43,6 +45,7 @@ class TaskCommands:
     prediction_folder: str = "results"
     cautions: Callable[[Plan], list[str]] = lambda _: []
     unused_fields: Callable[[Plan], set[str]] = lambda _: set()
+    footprint: Callable[[ScanSize, Plan, float], Footprint] | None = None
     note_data: Callable[[Path, Plan, Iterable[Path]], None] = lambda *_: None
     has_examples: bool = False
     has_private_baselines: bool = True

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import itertools
-import logging
-import threading
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -15,22 +13,24 @@ import torch
 from numpy.typing import NDArray
 
 import fedward
+from fedward_autoconfig.footprint import classification_footprint
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.logistic import UNKNOWN, Classes
 from fedward_imaging.classification.pictures import pictures_of_scan
-from fedward_imaging.datasets.cases import Case, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.dataset import Split
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
-from fedward_imaging.datasets.examples import Example, load_examples
-from fedward_imaging.datasets.voxels.scans import Scan, read_images
-from fedward_imaging.training.cache import Cache
+from fedward_imaging.datasets.examples import Example, load_checked_examples
+from fedward_imaging.datasets.voxels.checks import check_case, check_each
+from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.training.cache import Arrays
+from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases, preparing_bytes
+from fedward_imaging.training.threads import one_torch_thread, thread_with_all_cores
 from fedward_protocol.plan import Plan
 
 Features: TypeAlias = NDArray[np.float32]
 Pictures: TypeAlias = Callable[[], torch.Tensor]
 """Returns a case's pictures, from the cache or from its files."""
-
-_log = logging.getLogger(__name__)
 
 
 def load_features(
@@ -41,14 +41,17 @@ def load_features(
     Raises:
         RefusedError: a data set cannot be used.
     """
-    lock = threading.Lock()  # the backbone uses all cores by itself
+    channels = wanted_channels(plan.data)
 
     def keep(_: Case, scan: Scan) -> Features:
-        pictures = pictures_of_scan(scan, plan)
-        with lock:
-            return store.features(pictures, compute)
+        return backbone.submit(store.features, pictures_of_scan(scan, plan), compute).result()
 
-    split = _load(job.folders, plan, keep, threads, is_external=plan.is_external(job.site))
+    def check(folder: Folder) -> list[Checked[Features]]:
+        needs = preparing_bytes(folder, plan, classification_footprint)
+        return check_each(folder, lambda at: check_case(folder, folder.cases[at], channels, keep), needs, threads)
+
+    with thread_with_all_cores() as backbone, one_torch_thread():
+        split = _load(job.folders, plan, check, is_external=plan.is_external(job.site))
     store.drop_unused()
     return split
 
@@ -59,22 +62,16 @@ def load_pictures(job: fedward.Job, plan: Plan, threads: int) -> Split[Example[P
     Raises:
         RefusedError: a data set cannot be used.
     """
-    cache = Cache(job.state)
-    numbers = itertools.count(1)
-    uncached: list[Case] = []
 
-    def keep(case: Case, scan: Scan) -> Pictures:
-        pictures = pictures_of_scan(scan, plan)
-        number = next(numbers)
-        if int(number * plan.training.cache_rate) > int((number - 1) * plan.training.cache_rate):
-            if read := cache.keep({"pictures": pictures.numpy()}):
-                return lambda: torch.from_numpy(read()["pictures"])
-            uncached.append(case)
-        return lambda: pictures_of_scan(read_images(case, wanted_channels(plan.data)), plan)
+    def prepare(_: Folder, scan: Scan) -> Arrays:
+        return {"pictures": pictures_of_scan(scan, plan).numpy()}
 
-    split = _load(job.folders, plan, keep, threads, is_external=plan.is_external(job.site))
-    if uncached:
-        _log.warning("the cache has no room for %d cases, which slows training; free disk space", len(uncached))
+    def wrap(reader: CaseReader, _: Arrays) -> Pictures:
+        return lambda: torch.from_numpy(reader.read()["pictures"])
+
+    prepared = PreparedCases(plan, job.state, classification_footprint, prepare, wrap)
+    split = _load(job.folders, plan, partial(prepared.check, threads=threads), is_external=plan.is_external(job.site))
+    prepared.warn_of_uncached()
     return split
 
 
@@ -84,12 +81,12 @@ def classes_in(examples: Sequence[Example[Any]]) -> Classes:
 
 
 def _load(
-    folders: Sequence[Path], plan: Plan, keep: Callable[[Case, Scan], T], threads: int, *, is_external: bool
+    folders: Sequence[Path], plan: Plan, check: Callable[[Folder], list[Checked[T]]], *, is_external: bool
 ) -> Split[Example[T]]:
     """Divide each folder by itself. Only a baseline has several, whose names then need a prefix."""
     targets = plan.data.wanted_classes or {}
     splits = [
-        load_examples(each, plan.data, targets, plan.seed, keep, threads, is_external=is_external) for each in folders
+        load_checked_examples(each, plan.data, targets, plan.seed, check, is_external=is_external) for each in folders
     ]
     if len(splits) == 1:
         return splits[0]

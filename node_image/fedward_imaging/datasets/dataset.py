@@ -133,6 +133,17 @@ def load_folder(
     is_external: bool = False,
 ) -> Split[T]:
     """Check and divide the cases that have been found, as `load` does."""
+
+    def check_wanted(wanted: Folder) -> list[Checked[T]]:
+        return check(wanted, wanted_channels(data), prepare(wanted), threads)
+
+    return load_checked(folder, data, seed, check_wanted, is_external=is_external)
+
+
+def load_checked(
+    folder: Folder, data: Data, seed: int, check_wanted: Callable[[Folder], list[Checked[T]]], *, is_external: bool
+) -> Split[T]:
+    """Divide the cases as `load_folder` does; `check_wanted` checks those that the job may use."""
     root = folder.root
     assert root is not None
     channels = wanted_channels(data)
@@ -141,7 +152,7 @@ def load_folder(
         raise missing_channels(absent, folder.channels, sorted(offered))
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
     enrolment = Enrolment(root, has_test=bool(data.test_fraction), is_external=is_external)
-    found = check_members(folder, data, enrolment, lambda wanted: check(wanted, channels, prepare(wanted), threads))
+    found = check_members(folder, data, enrolment, check_wanted)
     notices = notices_of(folder, found, data)
     read = only_read(found)
     _log_warnings(folder, read, notices)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Generic
+from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, T
-from fedward_imaging.datasets.dataset import Split, load_folder
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Checked, Folder, T
+from fedward_imaging.datasets.dataset import Split, load_checked
 from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.discovery.layouts import wanted_channels
+from fedward_imaging.datasets.voxels.checks import check
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
@@ -55,15 +57,33 @@ def load_examples(
         RefusedError: as `dataset.load`.
     """
 
-    def keep(case: Case, scan: Scan) -> tuple[Case, T]:
-        return case, prepare(case, scan)
+    def check_wanted(wanted: Folder) -> list[Checked[T]]:
+        return check(wanted, wanted_channels(data), prepare, threads)
+
+    return load_checked_examples(root, data, targets, seed, check_wanted, is_external=is_external)
+
+
+def load_checked_examples(
+    root: Path,
+    data: Data,
+    targets: Wanted,
+    seed: int,
+    check_wanted: Callable[[Folder], list[Checked[T]]],
+    *,
+    is_external: bool,
+) -> Split[Example[T]]:
+    """Load as `load_examples` does; `check_wanted` is as for `dataset.load_checked`."""
+
+    def check_with_cases(wanted: Folder) -> list[Checked[tuple[Case, T]]]:
+        found: list[Checked[Any]] = check_wanted(wanted)
+        return [replace(each, kept=(each.case, each.kept)) if each.is_usable else each for each in found]
 
     def examples(prepared: Sequence[tuple[Case, T]], patients: Sequence[str]) -> list[Example[T]]:
         pairs = zip(prepared, patients, strict=True)
         return [Example(case, patient, _positions(case, targets), kept) for (case, kept), patient in pairs]
 
     folder = find_classified(root, targets, data.format)
-    split = load_folder(folder, data, seed, lambda _: keep, threads, is_external=is_external)
+    split = load_checked(folder, data, seed, check_with_cases, is_external=is_external)
     patients = {side: [patient for _, patient in split.names.get(side, [])] for side in (VALIDATION, TEST)}
     return Split(
         training=examples(split.training, split.patients),

@@ -8,11 +8,12 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
 from fedward_imaging.io.formats import MINC, ending_of
-from fedward_imaging.io.grids import LPS_TO_RAS, Grid, affine_of
+from fedward_imaging.io.grids import LPS_TO_RAS, Affine, Grid, affine_of
 from fedward_imaging.io.image_file import ImageFile, check_size, with_four_axes
 from fedward_imaging.io.integrity import check_intact
 
@@ -35,10 +36,7 @@ def read_itk(path: Path) -> ImageFile:
     """Read a file; a fourth axis and the components of a voxel become channels."""
     import SimpleITK  # large, and most data sets do not need it
 
-    reader = SimpleITK.ImageFileReader()
-    reader.SetFileName(bytes(path).decode())  # raises for a name that is not UTF-8, which SimpleITK cannot take
-    with _reading():
-        reader.ReadImageInformation()
+    reader = _read_header(path)
     shape = [*reader.GetSize(), reader.GetNumberOfComponents()]
     check_size(shape)
     item_size = SimpleITK.Image([1, 1], reader.GetPixelID()).GetSizeOfPixelComponent()
@@ -51,8 +49,30 @@ def read_itk(path: Path) -> ImageFile:
     if values.ndim > dimensions:
         values = np.moveaxis(values, 0, -1)
     values = with_four_axes(values, spatial)
+    return ImageFile(values, Grid(values.shape[:3], _affine(image, path)))
+
+
+def read_itk_grid(path: Path) -> Grid:
+    """Read only the header."""
+    reader = _read_header(path)
+    return Grid((*reader.GetSize(), 1)[:3], _affine(reader, path))
+
+
+def _read_header(path: Path) -> Any:
+    import SimpleITK
+
+    reader = SimpleITK.ImageFileReader()
+    reader.SetFileName(bytes(path).decode())  # raises for a name that is not UTF-8, which SimpleITK cannot take
+    with _reading():
+        reader.ReadImageInformation()
+    return reader
+
+
+def _affine(image: Any, path: Path) -> Affine:
+    """Return the affine of an image, or of a reader that has its header."""
+    dimensions = image.GetDimension()
+    spatial = min(dimensions, 3)
     steps = (np.reshape(image.GetDirection(), (dimensions, dimensions)) * image.GetSpacing()).T
     affine = affine_of(steps[:spatial, :spatial], np.array(image.GetOrigin()[:spatial]))
-    if ending_of(path.name) not in MINC:  # ITK passes MINC's RAS coordinates on unchanged
-        affine = LPS_TO_RAS @ affine
-    return ImageFile(values, Grid(values.shape[:3], affine))
+    is_ras = ending_of(path.name) in MINC  # ITK passes MINC's RAS coordinates on unchanged
+    return affine if is_ras else LPS_TO_RAS @ affine

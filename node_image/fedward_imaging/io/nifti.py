@@ -33,9 +33,17 @@ def read_nifti(path: Path) -> ImageFile:
     if not isinstance(stored.header, nibabel.Nifti1Header):
         return ImageFile(values, Grid(values.shape[:3], stored.affine.astype(np.float64)), is_colour=is_colour)
     header: Any = stored.header
-    unit = _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
+    unit = _unit(header)
     grid = Grid(values.shape[:3], scaled(stored.affine, unit), header=header)
     return ImageFile(values, grid, unit, _qform(header, unit), is_colour=is_colour)
+
+
+def read_nifti_grid(path: Path) -> Grid:
+    """Read only the header."""
+    stored: Any = nibabel.load(path)
+    _check_length(stored)
+    unit = _unit(stored.header) if isinstance(stored.header, nibabel.Nifti1Header) else 1.0
+    return Grid((*map(int, stored.shape), 1)[:3], scaled(stored.affine, unit))
 
 
 def is_minc1(path: Path) -> bool:
@@ -52,6 +60,16 @@ def read_minc1(path: Path) -> ImageFile:
     return ImageFile(with_four_axes(values, 3), Grid(values.shape[:3], stored.affine))
 
 
+def read_minc1_grid(path: Path) -> Grid:
+    """Read only the header."""
+    stored: Any = nibabel.load(path)
+    return Grid(tuple(map(int, stored.shape[-3:])), stored.affine)
+
+
+def _unit(header: Any) -> float:
+    return _UNITS.get(int(header["xyzt_units"]) & 0b111, 1.0)
+
+
 def _qform(header: Any, unit: float) -> Affine | None:
     if not (header["sform_code"] and header["qform_code"]):
         return None
@@ -62,13 +80,19 @@ def _qform(header: Any, unit: float) -> Affine | None:
     return qform if is_invertible(qform) else None
 
 
+def _check_length(stored: Any) -> None:
+    count = math.prod(map(int, stored.dataobj.shape))
+    length = Path(stored.file_map["image"].filename).stat().st_size
+    if count * stored.dataobj.dtype.itemsize > _BEST_COMPRESSION * length:
+        raise unreadable(f"a file is cut short: it is too small for its {count:,} voxels; copy or export it again")
+
+
 def _read_voxels(stored: Any) -> NDArray[Any]:
     """Read in chunks: nibabel holds two copies, fills all that a header claims, and stops before gzip's checksum."""
     proxy = stored.dataobj
     holder = stored.file_map["image"]
     count = math.prod(map(int, proxy.shape))
-    if count * proxy.dtype.itemsize > _BEST_COMPRESSION * Path(holder.filename).stat().st_size:
-        raise unreadable(f"a file is cut short: it is too small for its {count:,} voxels; copy or export it again")
+    _check_length(stored)
     is_scaled = (proxy.slope, proxy.inter) != (1, 0) and proxy.dtype.kind in "iuf"
     values = np.empty(count, np.float32 if is_scaled else proxy.dtype.newbyteorder("="))
     with holder.get_prepare_fileobj("rb") as stream:

@@ -45,6 +45,14 @@ def read_nrrd(path: Path) -> ImageFile:
     return ImageFile(values, grid, _units(header, axes)[0], segments=_segments(header), is_colour=is_colour)
 
 
+def read_nrrd_grid(path: Path) -> Grid:
+    """Read only the header."""
+    with path.open("rb") as stream:
+        header = _read_header(stream)
+    axes = _spatial_axes(header)
+    return Grid((*map(int, header["sizes"][axes]), 1)[:3], _affine(header, axes))
+
+
 def read_segments(path: Path) -> tuple[Segment, ...]:
     """Read only the list of segments. A damaged file has none; reading it in full gives the reason."""
     try:

@@ -37,6 +37,12 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
     return ImageFile(values, grid, is_raster=True, is_colour=values.shape[3] == 3, exif_orientation=orientation)
 
 
+def read_picture_grid(path: Path) -> Grid:
+    """Read only the header."""
+    with path.open("rb") as stream, _open(stream) as picture:
+        return Grid((*picture.size, 1), np.eye(4), is_picture=True)
+
+
 def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
     """Drop the last of two or four channels, unless a label is drawn in it."""
     if values.shape[3] not in (2, 4):

@@ -7,13 +7,13 @@ from collections.abc import Set
 from pathlib import Path
 
 from fedward_imaging.io import formats
-from fedward_imaging.io.grids import is_invertible
-from fedward_imaging.io.image_file import ImageFile, unreadable
-from fedward_imaging.io.itk import read_itk
-from fedward_imaging.io.nifti import is_minc1, read_minc1, read_nifti
-from fedward_imaging.io.nrrd_files import read_nrrd
-from fedward_imaging.io.pictures import read_picture
-from fedward_imaging.io.tiff import read_tiff, spacing_file
+from fedward_imaging.io.grids import Grid, is_invertible
+from fedward_imaging.io.image_file import ImageFile, check_size, unreadable
+from fedward_imaging.io.itk import read_itk, read_itk_grid
+from fedward_imaging.io.nifti import is_minc1, read_minc1, read_minc1_grid, read_nifti, read_nifti_grid
+from fedward_imaging.io.nrrd_files import read_nrrd, read_nrrd_grid
+from fedward_imaging.io.pictures import read_picture, read_picture_grid
+from fedward_imaging.io.tiff import read_tiff, read_tiff_grid, spacing_file
 from fedward_protocol.reasons import RefusedError
 
 
@@ -66,6 +66,32 @@ def _read(path: Path, ending: str, labels: Set[int] | None) -> ImageFile:
     if ending in formats.MINC and is_minc1(path):
         return read_minc1(path)
     return read_itk(path)
+
+
+def read_grid(path: Path) -> Grid | None:
+    """Read only a file's header; None if that fails, for which `read_file` gives the reason."""
+    try:
+        grid = _read_grid(path, formats.ending_of(path.name))
+        check_size(grid.shape)
+    except Exception:  # noqa: BLE001 - a damaged file makes its reader raise anything
+        return None
+    return grid if grid.is_picture or is_invertible(grid.affine) else None
+
+
+def _read_grid(path: Path, ending: str) -> Grid:
+    if not ending or not path.is_file():
+        raise FileNotFoundError
+    if ending in formats.NIBABEL:
+        return read_nifti_grid(path)
+    if ending in formats.NRRD:
+        return read_nrrd_grid(path)
+    if ending in formats.TIFF:
+        return read_tiff_grid(path)
+    if ending in formats.PICTURES:
+        return read_picture_grid(path)
+    if ending in formats.MINC and is_minc1(path):
+        return read_minc1_grid(path)
+    return read_itk_grid(path)
 
 
 def companions(path: Path) -> list[Path]:

@@ -48,6 +48,18 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
     return ImageFile(values, grid, is_raster=True, is_colour=is_colour and values.shape[3] == 3)
 
 
+def read_tiff_grid(path: Path) -> Grid:
+    """Read only the header."""
+    with tifffile.TiffFile(path) as tiff:
+        shape, axes = _dimensions(tiff)
+        check_size(shape)
+        _check_complete(tiff, shape)
+        sides = _arrange(np.broadcast_to(np.uint8(0), shape), axes).shape[:3]
+        is_picture = sides[2] == 1
+        spacing = [1.0, 1.0, 1.0] if is_picture else _spacing(tiff, path)
+    return Grid(sides, np.diag([*spacing, 1.0]), is_picture)
+
+
 def spacing_file(path: Path) -> Path | None:
     """Return the CASE.json in which nnU-Net keeps the spacing of CASE_0000.tif, if it exists."""
     stem = without_ending(path.name)

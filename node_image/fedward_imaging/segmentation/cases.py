@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import itertools
-import logging
 import secrets
 import zlib
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
@@ -15,12 +15,15 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION
-from fedward_imaging.datasets.dataset import Scan, Split, load, read_case, region_codes, undrawn_regions
-from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_names, wanted_channels
-from fedward_imaging.segmentation.preparation import prepare
+from fedward_autoconfig.footprint import segmentation_footprint
+from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
+from fedward_imaging.datasets.dataset import Scan, Split, load_checked, region_codes, undrawn_regions
+from fedward_imaging.datasets.discovery.layouts import Folder, find_cases, region_names
+from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
-from fedward_imaging.training.cache import Arrays, Cache
+from fedward_imaging.training.cache import Arrays
+from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -38,8 +41,6 @@ image: float32 (channels, X, Y, Z); label: (1, X, Y, Z), the parts of `region_co
 truth: for `original_parts`.
 """
 
-_log = logging.getLogger(__name__)
-
 
 def load_cases(
     folders: Sequence[Path], plan: Plan, threads: int, cache_folder: Path | None = None, *, is_external: bool = False
@@ -51,17 +52,21 @@ def load_cases(
     Raises:
         RefusedError: a data set cannot be used.
     """
-    preparation = _Preparation(plan, Cache(cache_folder))
+    prepared = PreparedCases(plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan))
+
+    def check(folder: Folder) -> list[Checked[_Case]]:
+        _check_labels(folder, plan)
+        return prepared.check(folder, threads)
+
     splits = [
-        load(folder, plan.data, plan.seed, preparation.of_folder, threads, is_external=is_external)
-        for folder in folders
+        load_checked(find_cases(root, plan.data.format), plan.data, plan.seed, check, is_external=is_external)
+        for root in folders
     ]
+    prepared.warn_of_uncached()
     used = [item for split in splits for item in split.training + split.validation]
-    if overlap := next(filter(None, map(preparation.overlaps.get, used)), None):
+    if overlap := next((item.overlap for item in used if item.overlap), None):
         detail = f"the regions {' and '.join(overlap)} overlap; set training.activation to sigmoid"
         raise RefusedError(Reason.LABEL_CONVENTION, detail)
-    if preparation.uncached:
-        _log.warning("the cache has no room for %d cases, which slows training; free disk space", preparation.uncached)
     is_private = plan.training.differential_privacy is not None
     return Split(
         [item for split in splits for item in (_by_patient(split) if is_private else split.training)],
@@ -76,7 +81,11 @@ def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], N
     """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`."""
     codes, parts = region_codes(scan.legend, plan.data)
     parts = np.where(undrawn_regions(folder, plan.data), UNKNOWN, parts).astype(np.uint8)
-    return codes.astype(np.uint8 if len(parts) <= 256 else np.int32)[scan.labels], parts
+    codes = codes.astype(np.uint8 if len(parts) <= 256 else np.int32)
+    truth = np.empty(scan.labels.shape, codes.dtype)
+    for block in blocks_of(truth.shape):  # the order of the axes changes, which is slow for a whole scan at once
+        truth[block] = codes[scan.labels[block]]
+    return truth, parts
 
 
 def original_parts(case: dict[str, Any]) -> NDArray[Any]:
@@ -85,92 +94,111 @@ def original_parts(case: dict[str, Any]) -> NDArray[Any]:
     return values.reshape(case["origin"].shape)
 
 
-def _by_patient(split: Split[Item]) -> list[Item]:
-    items: dict[str, list[Item]] = {}
-    for patient, item in zip(split.patients, split.training, strict=True):
-        items.setdefault(patient, []).append(item)
-    return [partial(_any_of, own) for own in items.values()]
+def loading_bytes(cases: Sequence[Item]) -> int:
+    """Return the most memory that one of these items takes when it is called; 0 if all are in the cache."""
+    return max((case.nbytes for case in cases if isinstance(case, _Case | _Patient)), default=0)
 
 
-def _any_of(items: Sequence[Item]) -> dict[str, Any]:
-    return secrets.choice(items)()
-
-
-class _Preparation:
-    """Prepares cases while they are checked. MONAI's data sets would read every case a second time.
+@dataclass(frozen=True, slots=True)
+class _Case:
+    """An `Item`.
 
     Attributes:
-        overlaps: for a case, two regions that share a voxel although the job uses softmax.
-        uncached: number of cases for which the cache had no room.
+        overlap: two regions that share a voxel although the job uses softmax.
     """
 
-    def __init__(self, plan: Plan, cache: Cache) -> None:
-        self._plan = plan
-        self._cache = cache
-        self.overlaps: dict[Item, list[str]] = {}
-        self.uncached = 0
+    reader: CaseReader
+    overlap: tuple[str, ...]
 
-    def of_folder(self, folder: Folder) -> Callable[[Case, Scan], Item]:
-        """Return what prepares each case of a folder.
+    @property
+    def nbytes(self) -> int:
+        return self.reader.nbytes
 
-        Raises:
-            RefusedError: LABEL_CONVENTION if the folder lacks the job's labels.
-        """
-        data = self._plan.data
-        region_codes(folder.labels, data, may_list=not folder.named_by)
-        if all(undrawn_regions(folder, data)):
-            detail = "the data set declares all regions of the job as undrawn; leave this site out of the job"
-            raise RefusedError(Reason.LABEL_CONVENTION, detail)
-        numbers = itertools.count()
-
-        def store(case: Case, arrays: Arrays, geometry: dict[str, Any]) -> Item:
-            if next(numbers) < self._plan.training.cache_rate * len(folder.cases):
-                if read := self._cache.keep(arrays):
-                    return lambda: _item(read(), geometry)
-                self.uncached += 1
-            return lambda: _item(*self._prepare(read_case(folder, case, wanted_channels(data)), folder))
-
-        def keep(case: Case, scan: Scan) -> Item:
-            arrays, geometry = self._prepare(scan, folder)
-            item = store(case, arrays, geometry)
-            if is_softmax(self._plan):
-                self.overlaps[item] = self._find_overlap(arrays["parts"][arrays["counts"] > 0])
-            return item
-
-        return keep
-
-    def _prepare(self, scan: Scan, folder: Folder) -> tuple[Arrays, dict[str, Any]]:
-        truth, parts = label_parts(scan, folder, self._plan)
-        prepared = prepare(scan.image, scan.affine, self._plan, truth)
-        assert prepared.label is not None
-        label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
-        centres = [_spread(np.flatnonzero(label == part)) for part in range(len(parts))]
-        counts = np.array([len(each) for each in centres])
-        arrays = {
-            "image": prepared.image.numpy(),
-            "label": label,
-            "parts": parts,
-            "centres": np.concatenate(centres),
-            "counts": counts,
-            "truth": np.frombuffer(zlib.compress(truth.tobytes(), level=1), np.uint8),
-        }
-        return arrays, {"spacing": prepared.spacing, "origin": prepared.origin}
-
-    def _find_overlap(self, parts: NDArray[np.uint8]) -> list[str]:
-        for part in parts:
-            names = list(itertools.compress(region_names(self._plan.data), part == INSIDE))
-            if len(names) > 1:
-                return names[:2]
-        return []
+    def __call__(self) -> dict[str, Any]:
+        arrays = self.reader.read()
+        tensors = {name: torch.from_numpy(arrays[name]) for name in ("image", "label", "parts")}
+        indices = torch.split(torch.from_numpy(arrays["centres"]), arrays["counts"].tolist())
+        origin = Origin(
+            shape=tuple(arrays["scan_shape"].tolist()),
+            spacing=tuple(arrays["scan_spacing"].tolist()),
+            box=tuple(slice(start, stop) for start, stop in arrays["box"].tolist()),
+            to_prepared=arrays["to_prepared"].copy(),
+        )
+        geometry = {"spacing": arrays["spacing"].tolist(), "origin": origin}
+        return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"]}
 
 
-def _spread(indices: NDArray[np.intp]) -> NDArray[np.intp]:
-    if len(indices) <= _CROP_CENTRES:
-        return indices
-    return indices[np.linspace(0, len(indices) - 1, _CROP_CENTRES).round().astype(np.intp)]
+@dataclass(frozen=True, slots=True)
+class _Patient:
+    """An `Item` that returns any of a patient's cases."""
+
+    cases: Sequence[_Case]
+
+    @property
+    def nbytes(self) -> int:
+        return loading_bytes(self.cases)
+
+    def __call__(self) -> dict[str, Any]:
+        return secrets.choice(self.cases)()
 
 
-def _item(arrays: Arrays, geometry: dict[str, Any]) -> dict[str, Any]:
-    tensors = {name: torch.from_numpy(arrays[name]) for name in ("image", "label", "parts")}
-    indices = torch.split(torch.from_numpy(arrays["centres"]), arrays["counts"].tolist())
-    return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"]}
+def _by_patient(split: Split[_Case]) -> Sequence[Item]:
+    items: dict[str, list[_Case]] = {}
+    for patient, item in zip(split.patients, split.training, strict=True):
+        items.setdefault(patient, []).append(item)
+    return [_Patient(own) for own in items.values()]
+
+
+def _check_labels(folder: Folder, plan: Plan) -> None:
+    """Raise LABEL_CONVENTION if a folder lacks the job's labels."""
+    region_codes(folder.labels, plan.data, may_list=not folder.named_by)
+    if all(undrawn_regions(folder, plan.data)):
+        detail = "the data set declares all regions of the job as undrawn; leave this site out of the job"
+        raise RefusedError(Reason.LABEL_CONVENTION, detail)
+
+
+def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
+    truth, parts = label_parts(scan, folder, plan)
+    prepared = prepare(scan.image, scan.affine, plan, truth)
+    assert prepared.label is not None
+    label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
+    centres = _centres(label.ravel(), len(parts))
+    origin = prepared.origin
+    return {
+        "image": prepared.image.numpy(),
+        "label": label,
+        "parts": parts,
+        "centres": np.concatenate(centres),
+        "counts": np.array([len(each) for each in centres]),
+        "truth": np.frombuffer(zlib.compress(truth.data, level=1), np.uint8),
+        "spacing": np.array(prepared.spacing),
+        "scan_shape": np.array(origin.shape),
+        "scan_spacing": np.array(origin.spacing),
+        "box": np.array([(side.start, side.stop) for side in origin.box]),
+        "to_prepared": origin.to_prepared,
+    }
+
+
+def _wrap(plan: Plan, reader: CaseReader, arrays: Arrays) -> _Case:
+    for part in arrays["parts"][arrays["counts"] > 0] if is_softmax(plan) else ():
+        names = tuple(itertools.compress(region_names(plan.data), part == INSIDE))
+        if len(names) > 1:
+            return _Case(reader, names[:2])
+    return _Case(reader, ())
+
+
+def _centres(label: NDArray[Any], parts: int) -> list[NDArray[np.intp]]:
+    """Return evenly spaced voxels of each part of a flat label map. A list of all would take 8 bytes a voxel."""
+    chunks = [label[start : start + BLOCK_VOXELS] for start in range(0, len(label), BLOCK_VOXELS)]
+    counts = np.array([np.bincount(chunk, minlength=parts) for chunk in chunks])
+    before = counts.cumsum(axis=0) - counts
+    centres = []
+    for part, total in enumerate(counts.sum(axis=0).tolist()):
+        ranks = np.linspace(0, total - 1, min(total, _CROP_CENTRES)).round().astype(np.intp)
+        found = [np.empty(0, np.intp)]
+        for number, own in enumerate(np.split(ranks, np.searchsorted(ranks, before[1:, part]))):
+            if len(own):
+                voxels = np.flatnonzero(chunks[number] == part)
+                found.append(number * BLOCK_VOXELS + voxels[own - before[number, part]])
+        centres.append(np.concatenate(found))
+    return centres

@@ -18,9 +18,10 @@ from monai.data.utils import compute_importance_map
 from numpy.typing import NDArray
 
 from fedward.gpu_memory import is_gpu_out_of_memory
-from fedward_imaging.boxes import Box, halved_until, intersection, relative, shape_of, whole
+from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection, relative, shape_of, whole
 from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
@@ -33,13 +34,13 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 MOST_LOGITS = 3 * 2**28
-"""Held at once: 3 GiB, or more on a large GPU. Windows that reach into several tiles are computed for each."""
+"""Held at once: 3 GiB, or less by the memory budget, or more on a large GPU."""
+_FEWEST_LOGITS = 2**26
+"""Whatever the budget. Windows that reach into several tiles are computed for each, so small tiles are slow."""
 _STITCHED_ON_GPU = 2**28
 """Logits. Larger tiles are put together in main memory, unless the GPU has room for them."""
 _SHARE_OF_FREE_MEMORY = 0.25
 """The share of a GPU's free memory that the logits of a tile may take. The network needs the rest."""
-_BLOCK_VOXELS = 64**3
-"""Resampled and decided at once."""
 _BATCH_VOXELS = 2**19
 """Small windows pass the network together, up to so many voxels."""
 
@@ -127,16 +128,17 @@ def segment_without_postprocessing(
 
     device = next(network.parameters()).device
     room = int(_SHARE_OF_FREE_MEMORY * free_gpu_memory(device)) // torch.float32.itemsize
+    most_logits = min(most_logits, max(_FEWEST_LOGITS, memory_budget() // torch.float32.itemsize))
 
     def count(box: Box) -> int:
-        return outputs * math.prod(shape_of(source(box)))
+        return (outputs + 1) * math.prod(shape_of(source(box)))  # with the sum of the windows' weights
 
     for tile in halved_until(origin.box, lambda box: count(box) <= max(most_logits, room)):
         fits_device = count(tile) <= max(_STITCHED_ON_GPU, room)
         logits = _stitch_if_it_fits(network, image, source(tile), plan, device) if fits_device else None
         if logits is None:
             logits = _stitch(network, image, source(tile), plan, torch.device("cpu"))
-        for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= _BLOCK_VOXELS):
+        for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= BLOCK_VOXELS):
             _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
         del logits  # before the next tile's are allocated
     return result

@@ -10,8 +10,9 @@ from collections.abc import Iterable, Iterator, Sequence
 import torch
 from torch.utils.data import DataLoader
 
+from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.augmentation import Crop, augment
-from fedward_imaging.segmentation.cases import Item
+from fedward_imaging.segmentation.cases import Item, loading_bytes
 from fedward_imaging.segmentation.sampling import Index, Sampler, Samples
 from fedward_imaging.segmentation.specification import volume_patch
 from fedward_imaging.segmentation.transforms import mirrored_axes
@@ -61,6 +62,8 @@ def load_batches(
     groups = [batch[start : start + size] for batch in batches for start in range(0, len(batch), size)]
     room = _PREFETCHED_BYTES // (size * crop_bytes)
     workers = min(workers, room)
+    if workers and (nbytes := loading_bytes(cases)):  # each prepares the cases that are not in the cache
+        workers = min(workers, max(1, memory_budget() // nbytes))
     ahead = min(room // workers, max(2, plan.training.batch_size // size)) if workers else None
     loader = DataLoader(
         sampler,

@@ -11,8 +11,10 @@ from monai import transforms
 from monai.data import MetaTensor
 from numpy.typing import NDArray
 
+from fedward_autoconfig.footprint import MOST_VOXELS_AT_ONCE, ScanSize, resampled_voxels
 from fedward_imaging.boxes import Box, bounding_box, whole
-from fedward_imaging.segmentation.preprocessing import preprocessing
+from fedward_imaging.segmentation.blockwise import prepare_in_blocks
+from fedward_imaging.segmentation.preprocessing import preprocessing, resizing
 from fedward_imaging.training.dimensions import check_dimensions
 from fedward_protocol.plan import Plan
 
@@ -61,22 +63,23 @@ def prepare(
     """
     shape = image.shape[1:]
     check_dimensions(shape, plan)
-    foreground = image.any(axis=0)
-    position = torch.from_numpy(np.array(affine, np.float64))
-    # Copied, because MONAI normalises in place.
-    data: dict[str, Any] = {
-        "image": MetaTensor(np.array(image, np.float32, order="C"), affine=position),
-        "foreground": np.asarray(foreground)[None],
-    }
-    if label is not None:
-        data["label"] = MetaTensor(np.ascontiguousarray(label)[None], affine=position)
-    for name, options in preprocessing(plan, has_label=True):
+    size = ScanSize(shape, tuple(np.linalg.norm(affine[:3, :3], axis=0).tolist()))
+    box = bounding_box(np.asarray(image.any(axis=0))) or whole(shape)
+    if max(size.voxels, resampled_voxels(size, plan)) > MOST_VOXELS_AT_ONCE:
+        data = _tensors(*prepare_in_blocks(image, label, affine, box, plan))
+        steps = resizing(plan, has_label=True)
+    else:
+        # Copied, because MONAI normalises in place.
+        data = _tensors(np.array(image, np.float32, order="C"), label, affine)
+        data["foreground"] = np.asarray(image.any(axis=0))[None]
+        steps = preprocessing(plan, has_label=True)
+    for name, options in steps:
         optional = {"allow_missing_keys": True} if "label" in options["keys"] else {}
         data = getattr(transforms, name)(**options, **optional)(data)
     origin = Origin(
         shape=shape,
-        spacing=tuple(np.linalg.norm(affine[:3, :3], axis=0).tolist()),
-        box=bounding_box(np.asarray(foreground)) or whole(shape),
+        spacing=size.spacing,
+        box=box,
         to_prepared=np.linalg.inv(data["image"].affine.numpy()) @ affine,
     )
     return Prepared(
@@ -85,3 +88,11 @@ def prepare(
         spacing=data["image"].pixdim.tolist(),
         origin=origin,
     )
+
+
+def _tensors(image: NDArray[np.float32], label: NDArray[Any] | None, affine: NDArray[np.float64]) -> dict[str, Any]:
+    position = torch.from_numpy(np.array(affine, np.float64))
+    data = {"image": MetaTensor(torch.from_numpy(image), affine=position)}
+    if label is not None:
+        data["label"] = MetaTensor(np.ascontiguousarray(label)[None], affine=position)
+    return data

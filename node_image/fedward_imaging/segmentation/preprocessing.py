@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any, TypeAlias
 
-from fedward_imaging.segmentation.specification import slice_axis, volume_patch
+from fedward_autoconfig.footprint import target_spacing
+from fedward_imaging.segmentation.specification import volume_patch
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -26,11 +27,16 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
     steps: list[Step] = [("CropForegroundd", {"keys": keys, "allow_smaller": False} | crop)]
     steps += _scale_channels(normalizations(plan))
     if plan.training.spacing:
-        spacing = [*plan.training.spacing, -1.0][:3]  # -1 leaves the one slice of a 2D image as it is
-        if (across := slice_axis(plan)) is not None:
-            spacing[across] = -1.0  # interpolated slices would only be blurred
+        spacing = [each or -1.0 for each in target_spacing(plan)]  # -1 leaves an axis as it is
         modes = ["bilinear", "nearest"][: len(keys)]
         steps.append(("Spacingd", {"keys": keys, "pixdim": spacing, "mode": modes}))
+    return steps + resizing(plan, has_label=has_label)
+
+
+def resizing(plan: Plan, *, has_label: bool) -> list[Step]:
+    """Return the last steps of `preprocessing`, which bring a picture to the size of the patch."""
+    keys = ["image", "label"] if has_label else ["image"]
+    steps: list[Step] = []
     if plan.training.resize:
         # MONAI's own anti-aliasing takes gigabytes for a photograph. Means over areas take nearly nothing, and at
         # twice the size it does not matter that they round each area to whole pixels.

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
-from scipy.ndimage import binary_erosion
+from scipy.ndimage import distance_transform_edt
 from scipy.spatial import cKDTree
 
-from fedward_imaging.boxes import bounding_box
+from fedward_imaging.boxes import blocks_of, bounding_box
 from fedward_protocol.plan import MOST_METRICS
 from fedward_protocol.scores.brats import is_brats
 from fedward_protocol.scores.region_metrics import metric_names
@@ -19,6 +19,9 @@ Mask = NDArray[np.bool_]
 
 MISSED_MM = 373.13
 """HD95 if truth or prediction is empty: the diagonal of BraTS' grid of 240 × 240 × 155 mm, or a larger scan's."""
+_FEW_POINTS = 2**17
+_VOXELS_A_POINT = 32
+"""Surfaces with more points, and more than one in so many voxels, take less memory and time in a distance transform."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,10 +125,13 @@ class _Surfaces:
         self._diagonal = float(np.linalg.norm(np.multiply(truth.shape, spacing)))
         self._distances: list[NDArray[np.float64]] = []
         if box is not None and truth.any() and prediction.any():
-            masks = (truth[box], prediction[box])
-            # Neighbours among surface points take far less time than the distance transform of MONAI's metric.
-            one, other = (np.argwhere(mask & ~binary_erosion(mask)) * np.asarray(spacing) for mask in masks)
-            self._distances = [cKDTree(other).query(one)[0], cKDTree(one).query(other)[0]]
+            one, other = _surface(truth[box]), _surface(prediction[box])
+            # Neighbours among surface points take far less time than the distance transform of MONAI's metric,
+            # except for the scattered prediction of an untrained network.
+            points = np.count_nonzero(one) + np.count_nonzero(other)
+            is_scattered = points > max(_FEW_POINTS, one.size // _VOXELS_A_POINT)
+            distances = _distances_by_transform if is_scattered else _distances_by_tree
+            self._distances = [distances(one, other, spacing), distances(other, one, spacing)]
 
     def hd95(self) -> float:
         if not self._distances:
@@ -136,4 +142,38 @@ class _Surfaces:
         if not self._distances:
             return float(self._are_empty)
         # Headers round spacings: at 1.0000001 mm a neighbouring voxel is still within 1 mm.
-        return float(np.mean(np.concatenate(self._distances) <= tolerance_mm * 1.0001))
+        within = sum(np.count_nonzero(each <= tolerance_mm * 1.0001) for each in self._distances)
+        return float(within / sum(map(len, self._distances)))
+
+
+def _surface(mask: Mask) -> Mask:
+    """Return the voxels with a face towards the outside. SciPy's erosion takes ten times as long."""
+    inner = mask.copy()
+    for axis in range(mask.ndim):
+        own, neighbours = np.moveaxis(inner, axis, 0), np.moveaxis(mask, axis, 0)
+        own[1:] &= neighbours[:-1]
+        own[:-1] &= neighbours[1:]
+        own[0] = own[-1] = False
+    inner ^= mask
+    return inner
+
+
+def _points(mask: Mask) -> NDArray[np.intp]:
+    return np.column_stack(np.unravel_index(np.flatnonzero(mask), mask.shape))
+
+
+def _distances_by_tree(points: Mask, surface: Mask, spacing: Sequence[float]) -> NDArray[np.float64]:
+    steps = np.asarray(spacing)
+    return np.asarray(cKDTree(_points(surface) * steps).query(_points(points) * steps)[0])
+
+
+def _distances_by_transform(points: Mask, surface: Mask, spacing: Sequence[float]) -> NDArray[np.float64]:
+    # SciPy's own distances would take 40 bytes for each voxel of the box.
+    nearest = distance_transform_edt(~surface, spacing, return_distances=False, return_indices=True)
+    distances = np.empty(np.count_nonzero(points))
+    end = 0
+    for block in blocks_of(points.shape):
+        voxels = _points(points[block]) + [side.start for side in block]
+        start, end = end, end + len(voxels)
+        distances[start:end] = np.linalg.norm((nearest[:, *voxels.T].T - voxels) * np.asarray(spacing), axis=1)
+    return distances

@@ -106,7 +106,7 @@ def survey(
 ) -> Survey:
     """Read every case once, unless its patient has opted out.
 
-    Memory holds one scan for each thread, and a few kilobytes for each case.
+    Memory holds the scans that fit the memory budget, at most one for each thread, and a few kilobytes for each case.
 
     Args:
         root: the data set's folder.

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import logging
 import mmap
 import os
@@ -10,27 +9,34 @@ import shutil
 import tempfile
 import threading
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
-import numpy as np
-from numpy.typing import NDArray
+from fedward_imaging.memory import available_memory
+from fedward_imaging.training.case_files import Arrays, lasting_folder, map_arrays, open_case, write_arrays, write_case
 
-Arrays: TypeAlias = Mapping[str, NDArray[Any]]
+__all__ = ["LIMIT", "Arrays", "Cache", "available_memory", "is_cached"]
 
 LIMIT = "FEDWARD_CACHE_BYTES"
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
 _EVICTION_SHARE = 0.2
 """The share of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
 _MEMORY_SHARE = 0.25
-_ALIGNMENT = 64
+_ENDING = ".case"
 
 _log = logging.getLogger(__name__)
 
 
+def is_cached(position: int, rate: float) -> bool:
+    """Return whether `training.cacheRate` chooses the case at a position from 0. The chosen are evenly spaced."""
+    return int((position + 1) * rate) > int(position * rate)
+
+
 class Cache:
     """Arrays in one file without a name, so that no patient data stays behind, however the process ends.
+
+    Only on a state volume does a case with a key get a file of its own, which outlasts the process.
 
     It takes at most half of the free space, then a quarter of the available memory. What is free is read for each case,
     because the sites of a local run share both.
@@ -40,28 +46,39 @@ class Cache:
     """
 
     def __init__(self, folder: Path | None = None) -> None:
-        self._folder = folder or Path(tempfile.gettempdir())
+        self._lasting = lasting_folder()
+        if self._lasting:
+            self._lasting.mkdir(parents=True, exist_ok=True)
+        self._folder = self._lasting or folder or Path(tempfile.gettempdir())
         self._file = tempfile.TemporaryFile(dir=self._folder, buffering=0)  # noqa: SIM115 - as long as its cases live
         weakref.finalize(self, self._file.close)
         self._lock = threading.Lock()
         self._end = 0
+        self._sizes = {path.stem: path.stat().st_size for path in self._folder.glob(f"*{_ENDING}") if self._lasting}
+        self._on_disk = sum(self._sizes.values())
         disk = shutil.disk_usage(self._folder)
         limit = os.environ.get(LIMIT, "")
         self._most_on_disk = int(limit) if limit.isdecimal() else disk.total
         is_pod = bool(os.environ.get("KUBERNETES_SERVICE_HOST"))
-        self._spared_space = max(disk.free / 2, _EVICTION_SHARE * disk.total if is_pod else 0)
+        self._spared_space = max((disk.free + self._on_disk) / 2, _EVICTION_SHARE * disk.total if is_pod else 0)
         memory = available_memory()
         self._memory_left = _MEMORY_SHARE * memory
         self._spared_memory = memory / 2
 
-    def keep(self, arrays: Arrays) -> Callable[[], Arrays] | None:
-        """Store arrays and return what reads them; None if there is no room."""
+    @property
+    def is_lasting(self) -> bool:
+        return self._lasting is not None
+
+    def keep(
+        self, arrays: Arrays, key: str = "", facts: Mapping[str, Any] | None = None
+    ) -> Callable[[], Arrays] | None:
+        """Store arrays and return what reads them; None if there is no room. `find` returns the facts by the key."""
         nbytes = sum(each.nbytes for each in arrays.values())
         with self._lock:
             has_space = shutil.disk_usage(self._folder).free - nbytes >= self._spared_space
-            if has_space and self._end + nbytes <= self._most_on_disk:
+            if has_space and self._on_disk + nbytes <= self._most_on_disk:
                 try:
-                    return self._write(arrays)
+                    return self._write_case(arrays, key, facts or {}) if key and self._lasting else self._write(arrays)
                 except OSError as error:  # a quota, for instance
                     _log.warning("no more cases are cached on disk: %s", error.strerror)
                     self._most_on_disk = 0
@@ -71,42 +88,37 @@ class Cache:
                 return lambda: arrays
         return None
 
-    def _write(self, arrays: Arrays) -> Callable[[], Arrays]:
-        start = _round_up(self._end, mmap.ALLOCATIONGRANULARITY)
-        length = 0
-        places = {}
-        for name, values in arrays.items():
-            places[name] = (values.shape, values.dtype, length)
-            self._file.seek(start + length)
-            values.tofile(self._file)
-            length = _round_up(length + values.nbytes, _ALIGNMENT)
-        self._file.truncate(start + length)
-        self._end = start + length
+    def find(self, key: str) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
+        """Return what reads the arrays of an earlier process, and their facts. A damaged file is deleted."""
+        if key not in self._sizes:
+            return None
+        found = open_case(self._path(key))
+        if found is None:
+            self._delete(key)
+        return found
 
-        def read() -> Arrays:
-            # Mapped for each use: a crop reads only its own pages, and they leave the process with the arrays.
-            pages = mmap.mmap(self._file.fileno(), length, access=mmap.ACCESS_COPY, offset=start)
-            return {name: np.ndarray(shape, dtype, pages, offset) for name, (shape, dtype, offset) in places.items()}
+    def keep_only(self, keys: Collection[str]) -> None:
+        """Delete the files of all other cases, such as those of patients who have opted out."""
+        for key in self._sizes.keys() - keys:
+            self._delete(key)
 
+    def _path(self, key: str) -> Path:
+        return self._folder / f"{key}{_ENDING}"
+
+    def _delete(self, key: str) -> None:
+        with self._lock:
+            self._path(key).unlink(missing_ok=True)
+            self._on_disk -= self._sizes.pop(key, 0)
+
+    def _write_case(self, arrays: Arrays, key: str, facts: Mapping[str, Any]) -> Callable[[], Arrays]:
+        read = write_case(self._path(key), arrays, facts)
+        self._sizes[key] = self._path(key).stat().st_size
+        self._on_disk += self._sizes[key]
         return read
 
-
-def available_memory() -> int:
-    """Return the bytes that this process can still take, of the machine and within its container's limit."""
-    found = [os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")]
-    with contextlib.suppress(OSError, ValueError):
-        found.append(1024 * _number_after("MemAvailable:", Path("/proc/meminfo")))
-    for limit, used in (("memory.max", "anon"), ("memory/memory.limit_in_bytes", "total_rss")):  # cgroup v2 and v1
-        path = Path("/sys/fs/cgroup", limit)
-        with contextlib.suppress(OSError, ValueError):
-            found.append(int(path.read_text()) - _number_after(used, path.with_name("memory.stat")))
-    return min(found)
-
-
-def _number_after(name: str, path: Path) -> int:
-    words = path.read_text().split()
-    return int(words[words.index(name) + 1])
-
-
-def _round_up(number: int, multiple: int) -> int:
-    return number + -number % multiple
+    def _write(self, arrays: Arrays) -> Callable[[], Arrays]:
+        start = self._end + -self._end % mmap.ALLOCATIONGRANULARITY
+        places, length = write_arrays(self._file, start, arrays)
+        self._on_disk += start + length - self._end
+        self._end = start + length
+        return lambda: map_arrays(self._file, start, length, places)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 
 import grpc
 
+from fedward_imaging.training.case_files import delete_lasting_cases
 from fedward_node.trainer.adaptation import Adaptation
 from fedward_node.trainer.alone import train_alone
 from fedward_node.trainer.cohort import CohortKeeper
@@ -43,7 +44,7 @@ from fedward_protocol.files import FileDigest, refusing_when_full, replacing, sy
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Encoding, Plan
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.tensors import TensorFile
@@ -137,6 +138,7 @@ class Agent:
             cases = await self._start_program()
         except RefusedError as refused:
             _log.error("cannot take part: %s", refused)
+            await asyncio.to_thread(delete_lasting_cases)  # no program follows the opt-outs any longer
             self._session = self._open_session(Cases(0, 0, 0))
             self._session.leave(refused)
             connection = asyncio.create_task(self._session.run())
@@ -150,11 +152,14 @@ class Agent:
         try:
             await asyncio.wait({connection, work}, return_when=asyncio.FIRST_COMPLETED)
             if not work.done():
+                if not _may_resume(connection.exception()):
+                    await asyncio.to_thread(delete_lasting_cases)
                 connection.result()  # a session ends by itself only if it was refused
             try:
                 work.result()
             except RefusedError as refused:
                 _log.error("cannot take part any longer: %s", refused)
+                await asyncio.to_thread(delete_lasting_cases)
                 self._session.leave(refused)
                 await asyncio.wait({connection}, timeout=REPORT_FAILURE_S)
                 raise
@@ -216,6 +221,7 @@ class Agent:
 
     async def _finish(self, finish: pb.Finish) -> None:
         """Hand over the site's own files while the session is open, which keeps the hub from removing this pod."""
+        await asyncio.to_thread(delete_lasting_cases)
         digest = finish.model.digest
         table = await asyncio.to_thread(self._evaluations.write_table, digest, finish.thresholds)
         validation = self._state.evaluation(digest)
@@ -420,6 +426,11 @@ class Agent:
                     _log.warning("retrying: %s", refused, extra={"tries": throttle.times})
             failures += 1
             await asyncio.sleep(self._backoff.after(failures))
+
+
+def _may_resume(error: BaseException | None) -> bool:
+    """Return whether another trainer may continue the job after a session has ended with this error."""
+    return not isinstance(error, RefusedError) or error.reason in (Reason.OLD_ATTEMPT, Reason.JOB_TOKEN_EXPIRED)
 
 
 async def _cancel(*tasks: asyncio.Task[Any] | None) -> None:

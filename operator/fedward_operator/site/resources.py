@@ -332,6 +332,8 @@ def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume 
     if size := claim.size if claim else admitted.resources.get("ephemeral-storage"):
         # The free space that a pod sees may be the node's. The other half is for models and checkpoints.
         yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(parse_quantity(size) / 2))}
+    if claim:
+        yield {"name": "FEDWARD_CACHE_FOLDER", "value": "/state/cases"}
 
 
 def _resources(admitted: Admitted) -> Manifest:

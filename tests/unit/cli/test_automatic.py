@@ -14,7 +14,8 @@ from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.local.attempts import begin
-from fedward_cli.local.plan import notes
+from fedward_cli.local.plan import caveats, notes
+from fedward_cli.local.preparation import estimated_preparation
 from fedward_protocol.plan import Training
 from fedward_protocol.pretrained import RESNET_18
 
@@ -44,6 +45,20 @@ def test_effort_sets_the_length_of_automatic_jobs_only(tmp_path, command, docume
         command("run", site, "--effort", effort, "--save", tmp_path / effort)
     assert load_job(tmp_path / "quick").plan().rounds.count < load_job(tmp_path / "full").plan().rounds.count
     assert "model.auto" in command("plan", documents.path, "--effort=full", code=2).err
+
+
+def test_the_plan_estimates_the_preparation_of_large_scans_and_warns_of_too_little_memory(tmp_path):
+    sites.site(tmp_path / "north")
+    settings = ["training.spacing=[1, 1, 1]", "resources.memory=1Gi"]
+    job = configure_job(load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print)
+    assert not any("memory" in line for line in caveats(job))
+
+    statistics = job.site_data.statistics
+    statistics["north"] = statistics["north"].model_copy(update={"cases": 100, "extent": (500, 500, 400)})
+    estimate = estimated_preparation(job, job.plan())["north"]
+    assert estimate["disk"] == "50.0 GB"  # 10¹⁰ voxels of 4 bytes, and their labels
+    assert 2 < float(estimate["leastMemory"].removesuffix(" GiB")) < 4
+    assert any("north: its scans need about" in line and "resources.memory is 1Gi" in line for line in caveats(job))
 
 
 def test_a_resumed_run_keeps_its_plan_although_the_data_have_changed(tmp_path):

@@ -11,10 +11,12 @@ from typing import Any
 from numpy.typing import NDArray
 
 from fedward.preparation import Preparation
+from fedward_autoconfig.footprint import checking_bytes
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.voxels.label_maps import read_label_map
-from fedward_imaging.datasets.voxels.scans import Scan, read_case, with_images
+from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of, with_images
+from fedward_imaging.memory import Budget, memory_budget
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -28,17 +30,36 @@ def check(
         folder: the cases.
         channels: those that a case must have.
         keep: called with each case that is sound by itself.
-        threads: number of cases read at a time.
+        threads: most cases read at a time, as far as the memory budget allows.
+    """
+    needs = [checking_bytes(size_of(case, channels), len(channels)) if threads > 1 else 0 for case in folder.cases]
+    return check_each(
+        folder, lambda position: check_case(folder, folder.cases[position], channels, keep), needs, threads
+    )
+
+
+def check_each(
+    folder: Folder, check_one: Callable[[int], Checked[T]], needs: Sequence[int], threads: int
+) -> list[Checked[T]]:
+    """Check each case by itself, and then all together.
+
+    Args:
+        folder: the cases.
+        check_one: checks the case at a position, as `check_case` does.
+        needs: the bytes of memory that this takes for each case.
+        threads: most cases at a time, as far as the memory budget allows.
     """
     preparation = Preparation(len(folder.cases))
+    budget = Budget(memory_budget())
 
-    def check_case(case: Case) -> Checked[T]:
-        checked = _check_case(folder, case, channels, keep)
+    def check_within_budget(position: int) -> Checked[T]:
+        with budget.taking(needs[position]):
+            checked = check_one(position)
         preparation.advance()
         return checked
 
     with ThreadPoolExecutor(threads) as readers:
-        found = list(readers.map(check_case, folder.cases))
+        found = list(readers.map(check_within_budget, range(len(folder.cases))))
     if not folder.has_masks:
         return _mark_copies(found)
     known = frozenset({0}).union(*folder.labels.values())
@@ -62,7 +83,8 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
     ]
 
 
-def _check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
+def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
+    """Read a case, and return what `keep` makes of it, or its problem."""
     values = None
     try:
         if not folder.has_masks:

@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_autoconfig.footprint import ScanSize
 from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
@@ -16,7 +17,7 @@ from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
-from fedward_imaging.io.reading import read_file
+from fedward_imaging.io.reading import read_file, read_grid
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -69,6 +70,18 @@ def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
         labels = np.zeros(images.image.shape[1:], np.uint16, order="F")
         return Scan(images.image, labels, images.affine, findings=images.findings, is_turned=images.is_turned)
     return with_images(read_label_map(case, folder.labels, folder.undrawn), case, channels)
+
+
+def size_of(case: Case, channels: Sequence[str]) -> ScanSize:
+    """Return the size of a case by the header of its first channel; one voxel if that cannot be read."""
+    volume = case.images.get(channels[0]) or case.images.get(plain_channel(channels[0])) if channels else None
+    grid = read_grid(volume.path) if volume and not case.fault else None
+    if grid is None:
+        return ScanSize((1, 1, 1), (1.0, 1.0, 1.0))
+    if grid.is_picture:
+        return ScanSize(grid.shape, (1.0, 1.0, 1.0))
+    shape = grid.to_ras(np.broadcast_to(np.uint8(0), grid.shape)).shape
+    return ScanSize(shape, tuple(np.linalg.norm(grid.ras_affine[:3, :3], axis=0).tolist()))
 
 
 def read_images(case: Case, channels: Sequence[str]) -> Images:

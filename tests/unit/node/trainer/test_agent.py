@@ -13,6 +13,7 @@ import pytest
 from hack.kube.waiting import PATIENCE_S
 from tests.unit.node.factories import FEDERATION, SITE
 
+from fedward_imaging.training.case_files import FOLDER
 from fedward_node.trainer.agent import Assignment, encode_difference, take_part
 from fedward_node.trainer.program import Cases, Progress, Result
 from fedward_node.trainer.session import SILENCE_S, GatewayClient
@@ -322,6 +323,31 @@ async def test_a_permanent_failure_is_reported_and_ends_the_agent(site, hub, sta
     assert await refusal_of(agent) is Reason.TRAINING_FAILED
     assert (await hub.receive("failure")).reason == "TrainingFailed"
     assert program.finished is False
+
+
+@pytest.mark.parametrize(
+    ("message", "are_kept"),
+    [
+        (FINISH, False),
+        (pb.HubMessage(abort=pb.Refusal(reason=Reason.CANCELLED)), False),
+        (pb.HubMessage(abort=pb.Refusal(reason=Reason.OLD_ATTEMPT)), True),
+        (None, False),
+    ],
+)
+async def test_prepared_cases_are_deleted_when_the_site_is_done_with_the_job(
+    message, are_kept, site, hub, start, program, tmp_path, monkeypatch
+):
+    monkeypatch.setenv(FOLDER, str(tmp_path / "cases"))
+    (tmp_path / "cases").mkdir()
+    (tmp_path / "cases/1.case").touch()
+    if message is None:
+        program.refusal = RefusedError(Reason.DATASET_EMPTY, "all patients have opted out")
+    agent = start(site)
+    if message is not None:
+        await hub.attached.wait()
+        hub.send(message)
+    await asyncio.gather(agent, return_exceptions=True)
+    assert (tmp_path / "cases/1.case").exists() == are_kept
 
 
 async def test_an_expired_token_ends_the_agent(site, hub, start, program):

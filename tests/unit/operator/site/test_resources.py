@@ -162,6 +162,7 @@ def test_names_of_inspections_are_valid(name):
 
 
 ALL_DAY = {"windows": [{"start": "00:00", "end": "00:00"}]}
+LASTING = {"FEDWARD_CACHE_FOLDER": "/state/cases"}
 LOCAL_HEAD = site_job(plan_for(model=Model(network=Network(), local=("head.*",))))
 TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
 
@@ -171,9 +172,14 @@ TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
     [
         (JOB, {}, "emptyDir", {}),
         (JOB, {"limits": {"ephemeralStorage": "10G"}}, "emptyDir", {"FEDWARD_CACHE_BYTES": "5000000000"}),
-        (JOB, {"stateVolume": {"size": "2G"}}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "1000000000"}),
-        (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "2684354560"}),
-        (LOCAL_HEAD, {}, "persistentVolumeClaim", {"FEDWARD_CACHE_BYTES": "2684354560"}),
+        (
+            JOB,
+            {"stateVolume": {"size": "2G"}},
+            "persistentVolumeClaim",
+            LASTING | {"FEDWARD_CACHE_BYTES": "1000000000"},
+        ),
+        (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", LASTING | {"FEDWARD_CACHE_BYTES": "2684354560"}),
+        (LOCAL_HEAD, {}, "persistentVolumeClaim", LASTING | {"FEDWARD_CACHE_BYTES": "2684354560"}),
         (JOB, {"schedule": ALL_DAY, "stateVolume": {"enabled": False}}, "emptyDir", {}),
         (TWO_GPUS, {"gpus": {"count": 4}}, "emptyDir", {"FEDWARD_GPUS": "2"}),
         (TWO_GPUS, {"gpus": {"count": 4}, "cpuFallback": True}, "emptyDir", {}),

@@ -1,0 +1,88 @@
+"""The main memory that this process has, and the part of it that scans may take."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import threading
+from collections.abc import Iterator
+from pathlib import Path
+
+LIMIT = "FEDWARD_MEMORY_BYTES"
+"""Environment variable with the most bytes of memory, for a limit that the container does not show."""
+_BUDGET_SHARE = 0.25
+"""Of the limit. The cache may take another quarter, and the network needs the rest."""
+_CONTROL_GROUPS = (("memory.max", "anon"), ("memory/memory.limit_in_bytes", "total_rss"))
+"""The file of the limit and the name of what is used, in cgroup v2 and v1."""
+
+
+def memory_limit() -> int:
+    """Return the bytes that the machine has, or the container's limit."""
+    return min([_physical_memory(), *(limit for limit, _ in _limits())])
+
+
+def memory_within_limit() -> int:
+    """Return the bytes that this process could still take if the machine had no other work."""
+    return min([_physical_memory(), *(limit - used for limit, used in _limits())])
+
+
+def available_memory() -> int:
+    """Return the bytes that this process can still take, of the machine and within its container's limit."""
+    with contextlib.suppress(OSError, ValueError):
+        return min(memory_within_limit(), 1024 * _number_after("MemAvailable:", Path("/proc/meminfo")))
+    return memory_within_limit()
+
+
+def memory_budget() -> int:
+    """Return the bytes that all scans in progress may take together: to be checked, prepared or predicted."""
+    return max(0, min(int(_BUDGET_SHARE * memory_limit()), available_memory() // 2))
+
+
+class Budget:
+    """Lets threads work at the same time as far as their memory fits. Work that exceeds it all runs alone."""
+
+    def __init__(self, nbytes: int) -> None:
+        self._nbytes = nbytes
+        self._taken = 0
+        self._turn = threading.Lock()
+        self._returned = threading.Condition()
+
+    @contextlib.contextmanager
+    def taking(self, nbytes: int) -> Iterator[None]:
+        """Wait until so many bytes are free, and hold them."""
+        with self._turn, self._returned:  # in turn, so that small scans cannot hold back a large one
+            self._returned.wait_for(lambda: not self._taken or self._taken + nbytes <= self._nbytes)
+            self._taken += nbytes
+        try:
+            yield
+        finally:
+            with self._returned:
+                self._taken -= nbytes
+                self._returned.notify()
+
+
+def _physical_memory() -> int:
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
+def _limits() -> list[tuple[int, int]]:
+    """Return each limit, and the bytes that count against it and cannot be reclaimed."""
+    found = []
+    for limit, used in _CONTROL_GROUPS:
+        path = Path("/sys/fs/cgroup", limit)
+        with contextlib.suppress(OSError, ValueError):
+            found.append((int(path.read_text()), _number_after(used, path.with_name("memory.stat"))))
+    if (given := os.environ.get(LIMIT, "")).isdecimal():
+        found.append((int(given), _own_memory()))
+    return found
+
+
+def _own_memory() -> int:
+    with contextlib.suppress(OSError, ValueError):
+        return 1024 * _number_after("RssAnon:", Path("/proc/self/status"))
+    return 0
+
+
+def _number_after(name: str, path: Path) -> int:
+    words = path.read_text().split()
+    return int(words[words.index(name) + 1])

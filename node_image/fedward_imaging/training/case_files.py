@@ -1,0 +1,110 @@
+"""Store a prepared case in a file of its own, which a restarted trainer finds again.
+
+A file has the arrays, a description in JSON, that description's length, and a checksum of all this. It is not synced
+to the disk: after a power cut the checksum fails, and the case is prepared again.
+"""
+
+from __future__ import annotations
+
+import json
+import mmap
+import os
+import shutil
+import struct
+import zlib
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import IO, Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+Arrays: TypeAlias = Mapping[str, NDArray[Any]]
+Places: TypeAlias = Mapping[str, tuple[tuple[int, ...], str, int]]
+"""The shape, type and offset of each array."""
+
+FOLDER = "FEDWARD_CACHE_FOLDER"
+"""Environment variable with the folder for these files. A site's operator sets it for a trainer with a state volume."""
+_ALIGNMENT = 64
+_NUMBER = struct.Struct("<I")
+_CHUNK_BYTES = 2**22
+
+
+def lasting_folder() -> Path | None:
+    """Return where prepared cases outlast this process; None if they must not."""
+    folder = os.environ.get(FOLDER)
+    return Path(folder) if folder else None
+
+
+def delete_lasting_cases() -> None:
+    """Delete all of them."""
+    if folder := lasting_folder():
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def write_arrays(file: IO[bytes], start: int, arrays: Arrays) -> tuple[Places, int]:
+    """Write arrays at the end of a file, from `start` on; return their places from there, and their length."""
+    length = 0
+    places = {}
+    for name, values in arrays.items():
+        places[name] = (values.shape, values.dtype.str, length)
+        file.seek(start + length)
+        values.tofile(file)
+        length += values.nbytes + -values.nbytes % _ALIGNMENT
+    file.truncate(start + length)
+    return places, length
+
+
+def map_arrays(file: IO[bytes], start: int, length: int, places: Places) -> Arrays:
+    """Map arrays for one use: a crop reads only its own pages, and they leave the process with the arrays."""
+    pages = mmap.mmap(file.fileno(), length, access=mmap.ACCESS_COPY, offset=start)
+    return {name: np.ndarray(shape, dtype, pages, offset) for name, (shape, dtype, offset) in places.items()}
+
+
+def write_case(path: Path, arrays: Arrays, facts: Mapping[str, Any]) -> Callable[[], Arrays]:
+    """Write a case with some facts about it, and return what reads its arrays.
+
+    Raises:
+        OSError: the disk is full; no file stays.
+    """
+    try:
+        with open(path, "w+b", opener=partial(os.open, mode=0o660)) as file:
+            places, length = write_arrays(file, 0, arrays)
+            description = json.dumps({"places": places, "facts": facts}).encode()
+            file.seek(length)
+            file.write(description + _NUMBER.pack(len(description)))
+            file.write(_NUMBER.pack(_checksum(file, file.tell())))
+    except OSError:
+        path.unlink(missing_ok=True)
+        raise
+    return partial(_read, path, length, places)
+
+
+def open_case(path: Path) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
+    """Return what reads a case's arrays, and its facts; None if the file is missing or damaged."""
+    try:
+        with path.open("rb") as file:
+            end = file.seek(-2 * _NUMBER.size, os.SEEK_END)
+            (described,), (checksum,) = _NUMBER.iter_unpack(file.read())
+            if checksum != _checksum(file, end + _NUMBER.size):
+                return None
+            length = file.seek(end - described)
+            description = json.loads(file.read(described))
+    except (OSError, ValueError):
+        return None
+    return partial(_read, path, length, description["places"]), description["facts"]
+
+
+def _read(path: Path, length: int, places: Places) -> Arrays:
+    with path.open("rb") as file:
+        return map_arrays(file, 0, length, places)
+
+
+def _checksum(file: IO[bytes], length: int) -> int:
+    """Return the CRC of a file's first bytes, and leave its position after them."""
+    file.seek(0)
+    checksum = 0
+    for start in range(0, length, _CHUNK_BYTES):
+        checksum = zlib.crc32(file.read(min(_CHUNK_BYTES, length - start)), checksum)
+    return checksum

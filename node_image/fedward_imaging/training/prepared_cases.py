@@ -1,0 +1,180 @@
+"""Prepare the cases of either task while they are checked, within the memory budget, and cache them.
+
+MONAI's data sets would read every case a second time.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.metadata
+import logging
+import math
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Generic, cast
+
+from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.discovery.layouts import wanted_channels
+from fedward_imaging.datasets.voxels.checks import check_case, check_each
+from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
+from fedward_imaging.io.reading import companions
+from fedward_imaging.memory import memory_limit, memory_within_limit
+from fedward_imaging.training.cache import Arrays, Cache, is_cached
+from fedward_imaging.training.threads import one_torch_thread
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CaseReader:
+    """Returns the arrays of a prepared case.
+
+    Attributes:
+        nbytes: the memory that each call takes; 0 if the case is in the cache.
+    """
+
+    read: Callable[[], Arrays]
+    nbytes: int = 0
+
+
+def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, Plan], Footprint]) -> list[int]:
+    """Return the memory that preparing each case takes, from the headers of its files.
+
+    Raises:
+        RefusedError: MEMORY_LIMIT_TOO_LOW if a case does not fit even alone.
+    """
+    footprints = [footprint(size_of(case, wanted_channels(plan.data)), plan) for case in folder.cases]
+    room = memory_within_limit()
+    too_large = [(case, each.memory) for case, each in zip(folder.cases, footprints, strict=True) if each.memory > room]
+    for case, nbytes in too_large:
+        _log.error("case %s needs about %.1f GiB of memory", case.name, nbytes / 2**30)
+    if too_large:
+        limit = memory_limit()
+        needed = max(TRAINER_BYTES, limit - room) + max(nbytes for _, nbytes in too_large)
+        detail = (
+            f"the largest scan needs about {math.ceil(needed / 2**30)} GiB, and the trainer has {limit / 2**30:.1f} "
+            "GiB; raise the policy's limits.memory and the job's resources.memory, or crop the scans that the "
+            "site's log names, or correct their spacing"
+        )
+        raise RefusedError(Reason.MEMORY_LIMIT_TOO_LOW, detail)
+    return [each.preparing for each in footprints]
+
+
+class PreparedCases(Generic[T]):
+    """Checks cases, and takes those that an earlier process has prepared from the cache.
+
+    Args:
+        plan: the job.
+        cache_folder: as for `Cache`.
+        footprint: estimates what a case takes.
+        prepare: makes the arrays of a case.
+        wrap: makes what is kept of a case, from its reader and its arrays. It must not hold on to the arrays.
+    """
+
+    def __init__(
+        self,
+        plan: Plan,
+        cache_folder: Path | None,
+        footprint: Callable[[ScanSize, Plan], Footprint],
+        prepare: Callable[[Folder, Scan], Arrays],
+        wrap: Callable[[CaseReader, Arrays], T],
+    ) -> None:
+        self._plan = plan
+        self._channels = wanted_channels(plan.data)
+        self._cache = Cache(cache_folder)
+        self._footprint = footprint
+        self._prepare = prepare
+        self._wrap = wrap
+        self._keys: set[str] = set()
+        self._uncached: list[Case] = []
+
+    def warn_of_uncached(self) -> None:
+        """Log the number of cases for which the cache had no room, if there are any."""
+        if count := len(self._uncached):
+            _log.warning("the cache has no room for %d cases, which slows training; free disk space", count)
+
+    def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
+        """Check and prepare the cases of a folder. The cache keeps no case of an earlier process but these.
+
+        Raises:
+            RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is read.
+        """
+        rate = self._plan.training.cache_rate
+        chosen = [position for position in range(len(folder.cases)) if is_cached(position, rate)]
+        keys = dict(zip(chosen, self._keys_of(folder, [folder.cases[each] for each in chosen]), strict=True))
+        self._keys.update(keys.values())
+        self._cache.keep_only(self._keys)
+        needs = preparing_bytes(folder, self._plan, self._footprint)
+
+        def check_one(position: int) -> Checked[T]:
+            return self._check_case(folder, folder.cases[position], keys.get(position), needs[position])
+
+        with one_torch_thread():
+            return check_each(folder, check_one, needs, threads)
+
+    def _check_case(self, folder: Folder, case: Case, key: str | None, nbytes: int) -> Checked[T]:
+        """Check a case; it has a key if `cacheRate` chooses it."""
+        if key and (found := self._cache.find(key)):
+            stored, facts = found
+            return _recalled(case, facts, self._wrap(CaseReader(stored), stored()))
+        checked: Checked[Any] = check_case(folder, case, self._channels, lambda _, scan: self._prepare(folder, scan))
+        if checked.kept is None:
+            return checked
+        reader = CaseReader(partial(self._prepare_again, folder, case), nbytes)
+        if key is not None:
+            if read := self._cache.keep(checked.kept, key, _facts(checked)):
+                reader = CaseReader(read)
+            else:
+                self._uncached.append(case)
+        return cast("Checked[T]", replace(checked, kept=self._wrap(reader, checked.kept)))
+
+    def _prepare_again(self, folder: Folder, case: Case) -> Arrays:
+        with one_torch_thread():  # sums depend on the number of threads
+            return self._prepare(folder, read_case(folder, case, self._channels))
+
+    def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
+        """Return digests that change with everything that a prepared case depends on; "" where none can last."""
+        if not self._cache.is_lasting:
+            return [""] * len(cases)
+        labels = sorted((name, sorted(values)) for name, values in folder.labels.items())
+        settings = (importlib.metadata.version("fedward"), self._plan.digest(), labels, sorted(folder.undrawn))
+        return [_key(settings, case) for case in cases]
+
+
+def _key(settings: object, case: Case) -> str:
+    try:
+        files = [each.stat() for path in case.files for each in (path, *companions(path))]
+    except OSError:
+        return ""
+    # Unlike the time of modification, that of the last change cannot be set back by a copy.
+    versions = [(each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in files]
+    parts = (case.name, case.images, case.label, case.masks, case.classes, case.fault)
+    return hashlib.sha256(ascii((settings, parts, versions)).encode()).hexdigest()
+
+
+def _facts(checked: Checked[Any]) -> dict[str, Any]:
+    return {
+        "values": sorted(checked.values or ()),
+        "findings": sorted(checked.findings),
+        "image": checked.image_digest,
+        "label": checked.label_digest,
+        "isFlat": checked.is_flat,
+    }
+
+
+def _recalled(case: Case, facts: dict[str, Any], kept: T) -> Checked[T]:
+    return Checked(
+        case,
+        values=frozenset(facts["values"]),
+        kept=kept,
+        findings=frozenset(map(NoticeCode, facts["findings"])),
+        image_digest=facts["image"],
+        label_digest=facts["label"],
+        is_flat=facts["isFlat"],
+    )

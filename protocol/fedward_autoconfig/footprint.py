@@ -1,0 +1,105 @@
+"""Estimate the main memory, disk space and time that one scan takes.
+
+Trainers apply this to the headers of their scans, and `fedward plan` to the sites' statistics. The factors follow the
+arrays that are held at once; `python -m bench large_scans` compares them with a measurement.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from fedward_protocol.plan import Network, Plan
+
+TRAINER_BYTES = 600 * 2**20
+"""A trainer and its program before the first scan, without the network."""
+MOST_VOXELS_AT_ONCE = 2**20
+"""A larger scan is prepared in blocks."""
+
+_IMAGE = 4
+"""Bytes for each voxel of a channel. The following are also for each voxel."""
+_BESIDE_IMAGE = 5
+"""The file's own values and the labels while a scan is read, and later its parts and its foreground."""
+_MEASURING = 7
+"""The masks and connected components of a survey."""
+_AT_ONCE = 70
+"""MONAI's transforms, which resample in double precision."""
+_SCORING = 20
+"""The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
+_READING_S = 35e-9
+_WRITING_S = 25e-9
+"""For a compressed file, on one core of the machine in docs/benchmarks.md."""
+
+
+@dataclass(frozen=True, slots=True)
+class ScanSize:
+    """The voxels of a scan along its two or three RAS axes, and the millimetres between them."""
+
+    shape: tuple[int, ...]
+    spacing: tuple[float, ...]
+
+    @property
+    def voxels(self) -> int:
+        return math.prod(self.shape)
+
+
+@dataclass(frozen=True, slots=True)
+class Footprint:
+    """What one case takes.
+
+    Attributes:
+        preparing: bytes of memory while it is read and prepared.
+        scoring: bytes of memory while it is scored.
+        disk: bytes in the cache.
+        cpu_s: seconds to read and prepare it.
+    """
+
+    preparing: int
+    scoring: int = 0
+    disk: int = 0
+    cpu_s: float = 0.0
+
+    @property
+    def memory(self) -> int:
+        """The bytes without which the case cannot be used."""
+        return max(self.preparing, self.scoring)
+
+
+def checking_bytes(scan: ScanSize, channels: int) -> int:
+    """Return the memory for reading a scan and measuring it."""
+    return scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE + _MEASURING)
+
+
+def classification_footprint(scan: ScanSize, plan: Plan) -> Footprint:
+    """Return the memory for turning a scan into a classifier's pictures. Disk and time are not estimated."""
+    return Footprint(scan.voxels * (_IMAGE * len(plan.data.modalities) + _BESIDE_IMAGE))
+
+
+def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float = 1.0) -> Footprint:
+    """Return what a case takes; `nonzero_fraction` is the share of the scan that is left after cropping."""
+    channels = len(plan.data.modalities)
+    resampled = round(nonzero_fraction * resampled_voxels(scan, plan))
+    kept = math.prod(plan.training.patch) if plan.training.resize else resampled
+    prepared_voxel = _IMAGE * channels + 1
+    held = scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE) + resampled * prepared_voxel
+    return Footprint(
+        preparing=held + _AT_ONCE * min(max(scan.voxels, resampled), MOST_VOXELS_AT_ONCE),
+        scoring=_SCORING * scan.voxels,
+        disk=kept * prepared_voxel,
+        cpu_s=channels * (_READING_S * scan.voxels + _WRITING_S * resampled),
+    )
+
+
+def target_spacing(plan: Plan) -> list[float | None]:
+    """Return the spacing of prepared scans along three axes; None where a scan keeps its own."""
+    spacing: list[float | None] = [*(plan.training.spacing or ()), None, None, None][:3]
+    across = (plan.model.network or Network()).slice_axis(len(plan.training.patch))
+    if across is not None:
+        spacing[across] = None  # interpolated slices would only be blurred
+    return spacing
+
+
+def resampled_voxels(scan: ScanSize, plan: Plan) -> int:
+    """Return about how many voxels a scan has at the plan's spacing."""
+    axes = zip(scan.shape, scan.spacing, target_spacing(plan), strict=False)
+    return math.prod(max(1, round(length * own / (target or own))) for length, own, target in axes)
