@@ -1,0 +1,53 @@
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.imaging.classification.factories import DIAGNOSIS, classifier_plan
+
+from fedward_imaging.training.case_files import FOLDER
+
+pytestmark = pytest.mark.torch
+
+
+@pytest.fixture
+def job(tmp_path):
+    """Ten pictures, of which the malignant ones are bright."""
+    root = tmp_path / "data"
+    root.mkdir()
+    lines = ["image,diagnosis"]
+    for number in range(10):
+        values = np.random.default_rng(number).integers(1, 100, (20, 20), np.uint8) + np.uint8(150 * (number % 2))
+        Image.fromarray(values).save(root / f"case{number}.png")
+        lines.append(f"case{number}.png,{DIAGNOSIS['classes'][number % 2]}")
+    (root / "labels.csv").write_text("\n".join(lines))
+    return SimpleNamespace(folders=[root], state=tmp_path, site="north")
+
+
+WINDOW = [{"method": "window", "lower": 0, "upper": 255}]
+
+
+def test_each_case_gets_its_own_features_from_several_readers(job):
+    from fedward_imaging.classification.cases import load_features
+    from fedward_imaging.classification.feature_store import FeatureStore
+
+    store = FeatureStore(job.state / "features.db", b"")
+    plan = classifier_plan(normalization=WINDOW)
+    split = load_features(job, plan, 3, lambda pictures: pictures.float().mean()[None].numpy(), store)
+    store.delete()
+    assert [(each.kept[0] > 0.5,) == each.classes for each in split.training + split.validation] == [True] * 10
+
+
+def test_pictures_outlast_a_restart_as_far_as_the_cache_rate_allows(job, monkeypatch):
+    from fedward_imaging.classification.cases import load_pictures
+
+    volume = job.state / "cases"
+    monkeypatch.setenv(FOLDER, str(volume))
+    plan = classifier_plan(args={"trained_blocks": 1}, normalization=WINDOW, cacheRate=0.35)
+    load_pictures(job, plan, 2)
+    written = {path: path.stat().st_mtime_ns for path in volume.iterdir()}
+    split = load_pictures(job, plan, 2)
+    assert {path: path.stat().st_mtime_ns for path in volume.iterdir()} == written
+    assert len(written) == 3
+    cases = split.training + split.validation
+    assert [(each.kept().mean().item() > 0.5,) == each.classes for each in cases] == [True] * 10
