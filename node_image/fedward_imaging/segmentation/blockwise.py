@@ -21,7 +21,7 @@ from fedward_imaging.segmentation.preprocessing import normalizations
 from fedward_imaging.segmentation.resampling import resample, source_box
 from fedward_protocol.plan import Normalization, Plan
 
-_Scaling: TypeAlias = Callable[[NDArray[np.float32]], NDArray[np.float32]]
+_Scaling: TypeAlias = Callable[[NDArray[np.float32]], NDArray[Any]]
 _NEGLIGIBLE = 1e-4
 """In voxels. Headers store directions in single precision, so the axes of a tilted scan are not exactly square."""
 
@@ -35,7 +35,7 @@ def prepare_in_blocks(
     affine = affine.astype(np.float64)
     affine[:, 3] = affine @ [*(side.start for side in box), 1]
     shape, new_affine = _grid(image.shape[1:], affine, plan)
-    matrix = np.linalg.solve(affine, new_affine)
+    matrix: Affine = np.asarray(np.linalg.solve(affine, new_affine), np.float64)
     scalings = [_scaling(values, each) for values, each in zip(image, normalizations(plan), strict=True)]
     new_image = np.empty((len(image), *shape), np.float32)
     new_label = None if label is None else np.empty(shape, label.dtype)
