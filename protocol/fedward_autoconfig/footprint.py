@@ -28,7 +28,7 @@ _SCORING = 20
 """The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
 _READING_S = 35e-9
 _WRITING_S = 25e-9
-"""For a compressed file, on one core of the machine in docs/benchmarks.md."""
+"""Rough guesses for each voxel of a compressed file and of the prepared scan, on one core."""
 
 
 @dataclass(frozen=True, slots=True)
