@@ -11,6 +11,7 @@ from fedward_cli.records.scores import SubgroupScore
 from fedward_cli.report import wording
 from fedward_cli.report.charts import Forest, forest
 from fedward_cli.report.table import UNKNOWN, Table
+from fedward_protocol.scores.known_metrics import direction_of
 
 _Row = dict[str, SubgroupScore]
 """The scores of one subgroup and class, by metric."""
@@ -22,7 +23,7 @@ class SubgroupSection:
 
     Attributes:
         metric: the title of the one that `forest` draws.
-        weakest: names the subgroup with the lowest score, and says how much that means. Of a classifier, also
+        weakest: names the subgroup with the worst score, and says how much that means. Of a classifier, also
             those in which it decides clearly worse.
     """
 
@@ -89,16 +90,17 @@ def _size(row: _Row) -> str:
 
 
 def _weakest(scores: Sequence[SubgroupScore], result: Result) -> str:
-    """The lowest of several scores is too low on average, so the sentence compares intervals."""
+    """The worst of several scores is too bad on average, so the sentence compares intervals."""
     if len({(score.column, score.subgroup) for score in scores}) < 2:
         return "Too few subgroups have a score to name the weakest."
-    lowest = min(scores, key=lambda score: score.value)
-    start = f'The weakest subgroup with a score is "{_name(lowest)}": {_described(lowest, result)}.'
-    if lowest.high is None or not _peers(lowest, scores):
+    worst = min(scores, key=lambda score: -score.value if _is_error(score) else score.value)
+    start = f'The weakest subgroup with a score is "{_name(worst)}": {_described(worst, result)}.'
+    if worst.high is None or not _peers(worst, scores):
         return f"{start} The data do not allow a comparison with the other groups of its column."
-    if better := _clearly_better(lowest, scores):
+    if better := _clearly_better(worst, scores):
+        side = "above" if _is_error(worst) else "below"
         return (
-            f"{start} Its interval lies below that of {' and of '.join(better)}. This is not corrected for the number "
+            f"{start} Its interval lies {side} that of {' and of '.join(better)}. This is not corrected for the number "
             "of comparisons, and the groups may also differ in hospital or disease."
         )
     return (
@@ -135,8 +137,17 @@ def _peers(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[Subgro
 def _clearly_better(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[str]:
     if score.high is None:
         return []
-    most = score.high + (score.error_bound or 0)
-    return [each.subgroup for each in _peers(score, scores) if (each.low or 0) - (each.error_bound or 0) > most]
+    peers = _peers(score, scores)
+    return [each.subgroup for each in peers if (_is_below(each, score) if _is_error(score) else _is_below(score, each))]
+
+
+def _is_below(lower: SubgroupScore, upper: SubgroupScore) -> bool:
+    """Return whether two intervals lie apart, also with their error bounds."""
+    return (upper.low or 0) - (upper.error_bound or 0) > (lower.high or 0) + (lower.error_bound or 0)
+
+
+def _is_error(score: SubgroupScore) -> bool:
+    return direction_of(score.metric) == "minimize"
 
 
 def _notes(scores: Sequence[SubgroupScore], sites: int) -> Iterator[str]:

@@ -1,5 +1,8 @@
 """Results by subgroup, from the sites' single cases through a real gateway to result, report, card and review."""
 
+from dataclasses import replace
+from datetime import UTC, datetime
+
 import numpy as np
 import pytest
 from scipy import optimize, stats
@@ -25,9 +28,13 @@ from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.new_job import site_documents
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.yaml_text import dump_all
+from fedward_cli.records import Result, Segmentation
+from fedward_cli.records.scores import SubgroupScore
+from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.study.review import review
 from fedward_node.trainer.evaluations import Evaluations
 from fedward_protocol.job_token import EvaluationLimits
+from fedward_protocol.tasks import SEGMENTATION, TASKS
 
 __all__ = ["hub", "make_site", "model", "site"]
 
@@ -223,3 +230,26 @@ def test_a_run_warns_of_an_unlisted_column_and_of_other_words_in_a_table(tmp_pat
 
     assert unlisted == 'north: there are no results by "scanner"; list it in privacy.evaluation.subgroups'
     assert misspelt.startswith("north: 1 of 4 cases are in no subgroup")
+
+
+def test_of_an_error_the_highest_value_is_the_weakest(monkeypatch):
+    monkeypatch.setitem(TASKS, "segmentation", replace(SEGMENTATION, default_metric="hd95"))
+    common = {"split": "test", "metric": "hd95", "column": "sex", "sites": ("north",), "patients": 20}
+    scores = [
+        SubgroupScore(subgroup=sex, value=value, low=value - 1, high=value + 1, **common)
+        for sex, value in {"female": 9, "male": 3}.items()
+    ]
+    record = Segmentation(regions=("liver",))
+    result = Result(
+        state="Completed",
+        name="job",
+        started_at=datetime.now(UTC),
+        rounds_planned=1,
+        segmentation=record,
+        subgroups=scores,
+    )
+
+    (section,) = subgroup_sections(result)
+
+    assert section.weakest.startswith('The weakest subgroup with a score is "sex: female"')
+    assert "lies above that of male" in section.weakest
