@@ -11,6 +11,8 @@ ITK = (".mha", ".mhd", ".gipl.gz", ".gipl", *MINC, ".vtk", ".mrc", ".hdf5")
 TIFF = (".ome.tif", ".ome.tiff", ".tif", ".tiff")
 JPEG = (".jpg", ".jpeg")
 PICTURES = (".png", *TIFF, ".bmp", ".gif", *JPEG)
+DETACHED = (".hdr", ".hdr.gz", ".mhd", ".nhdr", ".seg.nhdr")
+"""Headers whose voxels are in other files."""
 
 ENDINGS = (*NIBABEL, *NRRD, *ITK, *PICTURES)
 """In the order of preference among files that differ only in their ending."""

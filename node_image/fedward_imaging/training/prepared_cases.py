@@ -20,6 +20,7 @@ from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
+from fedward_imaging.io.formats import DETACHED, ending_of
 from fedward_imaging.io.reading import companions
 from fedward_imaging.memory import memory_limit, memory_within_limit
 from fedward_imaging.training.cache import Arrays, Cache, is_cached
@@ -149,6 +150,8 @@ class PreparedCases(Generic[T]):
 
 def _key(settings: object, case: Case) -> str:
     try:
+        if any(ending_of(path.name) in DETACHED and not companions(path) for path in case.files):
+            return ""  # the voxels are in a list or a pattern of files, whose changes would go unnoticed
         files = [each.stat() for path in case.files for each in (path, *companions(path))]
     except OSError:
         return ""

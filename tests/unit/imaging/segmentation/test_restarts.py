@@ -72,6 +72,17 @@ def test_a_changed_file_or_plan_is_prepared_again(data, volume):
     assert len(files(volume)) == 4
 
 
+def test_changed_slices_that_a_header_only_lists_are_prepared_again(data, volume):
+    (data / "labelsTr/case2.nii.gz").unlink()
+    slices = [f"case2-{number}.raw" for number in range(16)]
+    header = ["NDims = 3", "DimSize = 16 16 16", "TransformMatrix = -1 0 0 0 -1 0 0 0 1", "ElementType = MET_UCHAR"]
+    (data / "labelsTr/case2.mhd").write_text("\n".join([*header, "ElementDataFile = LIST", *slices, ""]))
+    for labels, counts in ((two_organs(), [3, 3, 3, 3]), (two_organs() % 2, [2, 3, 3, 3])):
+        for name, values in zip(slices, labels.T, strict=True):
+            (data / "labelsTr" / name).write_bytes(values.tobytes())
+        assert sorted(len(each["label"].unique()) for each in load(data)) == counts
+
+
 @pytest.mark.parametrize("damage", [lambda _: b"", lambda whole: whole[:-9], lambda whole: bytes(64) + whole[64:]])
 def test_a_damaged_copy_is_prepared_again(data, volume, damage):
     wanted = [each["image"].clone() for each in load(data)]
