@@ -148,6 +148,7 @@ class _Surfaces:
 
 def _surface(mask: Mask) -> Mask:
     """Return the voxels with a face towards the outside. SciPy's erosion takes ten times as long."""
+    mask = np.asarray(mask, bool)
     inner = mask.copy()
     for axis in range(mask.ndim):
         own, neighbours = np.moveaxis(inner, axis, 0), np.moveaxis(mask, axis, 0)

@@ -84,13 +84,15 @@ def test_the_centres_of_crops_are_evenly_spaced_among_the_voxels_of_each_part(tm
         assert np.array_equal(centres, voxels[np.linspace(0, len(voxels) - 1, len(centres)).round().astype(int)])
 
 
-def test_a_scattered_prediction_has_the_distances_of_scipy():
+@pytest.mark.parametrize("dtype", [bool, np.uint8])
+def test_a_scattered_prediction_has_the_distances_of_scipy(dtype):
     spacing = (0.7, 0.9, 2.0)
     truth = np.zeros(SHAPE, bool)
     truth[20:70, 30:90, :40] = True
     prediction = np.random.default_rng(0).random(SHAPE) < 0.3
     one, other = (mask & ~ndimage.binary_erosion(mask) for mask in (truth, prediction))
     distances = [ndimage.distance_transform_edt(~b, spacing)[a] for a, b in ((one, other), (other, one))]
+    truth, prediction = truth.astype(dtype), prediction.astype(dtype)
 
     assert hd95(truth, prediction, spacing) == pytest.approx(max(np.percentile(each, 95) for each in distances))
     assert surface_dice(truth, prediction, spacing, 3) == pytest.approx(np.mean(np.concatenate(distances) <= 3.0003))
