@@ -75,7 +75,8 @@ def read_grid(path: Path) -> Grid | None:
         check_size(grid.shape)
     except Exception:  # noqa: BLE001 - a damaged file makes its reader raise anything
         return None
-    return grid if grid.is_picture or is_invertible(grid.affine) else None
+    is_sound = len(grid.shape) == 3 and (grid.is_picture or is_invertible(grid.affine))
+    return grid if is_sound else None
 
 
 def _read_grid(path: Path, ending: str) -> Grid:

@@ -76,6 +76,13 @@ def test_a_scan_that_cannot_fit_is_reported_before_any_is_read(tmp_path, caplog)
     assert [record.getMessage().split()[1] for record in caplog.records] == ["case2"]
 
 
+def test_a_file_with_one_axis_costs_only_its_case(tmp_path):
+    data = write_dataset(tmp_path, two_organs())
+    nibabel.save(nibabel.Nifti1Image(np.ones(9, np.uint8), np.eye(4)), data / "imagesTr/case1_0000.nii.gz")
+    found = check(find_cases(data, "auto"), ["MR"], lambda *_: None, threads=2)
+    assert [each.is_usable for each in found] == [True, False, True]
+
+
 @pytest.mark.torch
 def test_each_reader_has_one_thread_of_torch_and_the_backbone_all():
     import torch
