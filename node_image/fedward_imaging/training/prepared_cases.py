@@ -15,7 +15,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Generic, cast
 
-from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize
+from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
@@ -48,14 +48,15 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
     """Return the memory that preparing each case takes, from the headers of its files.
 
     Raises:
-        RefusedError: MEMORY_LIMIT_TOO_LOW if a case does not fit even alone.
+        RefusedError: MEMORY_LIMIT_TOO_LOW if a usable case does not fit even alone.
     """
-    footprints = [footprint(size_of(case, wanted_channels(plan.data)), plan) for case in folder.cases]
+    channels = wanted_channels(plan.data)
+    footprints = [footprint(size_of(case, channels), plan) for case in folder.cases]
     room = memory_within_limit()
     too_large = [(case, each.memory) for case, each in zip(folder.cases, footprints, strict=True) if each.memory > room]
-    for case, nbytes in too_large:
-        _log.error("case %s needs about %.1f GiB of memory", case.name, nbytes / 2**30)
-    if too_large:
+    if not all(_is_unusable(folder, case, channels, room) for case, _ in too_large):
+        for case, nbytes in too_large:
+            _log.error("case %s needs about %.1f GiB of memory", case.name, nbytes / 2**30)
         limit = memory_limit()
         needed = max(TRAINER_BYTES, limit - room) + max(nbytes for _, nbytes in too_large)
         detail = (
@@ -65,6 +66,14 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
         )
         raise RefusedError(Reason.MEMORY_LIMIT_TOO_LOW, detail)
     return [each.preparing for each in footprints]
+
+
+def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
+    """Return whether a case is known to fail its check, so that it is never prepared. It is read only if that fits."""
+    if folder.has_masks and not (case.label or case.masks):
+        return True
+    fits = checking_bytes(size_of(case, channels), len(channels)) <= room
+    return fits and check_case(folder, case, channels, lambda _, __: None).problem is not None
 
 
 class PreparedCases(Generic[T]):
@@ -104,7 +113,7 @@ class PreparedCases(Generic[T]):
         """Check and prepare the cases of a folder. The cache keeps no case of an earlier process but these.
 
         Raises:
-            RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is read.
+            RefusedError: MEMORY_LIMIT_TOO_LOW, before any scan is prepared.
         """
         rate = self._plan.training.cache_rate
         chosen = [position for position in range(len(folder.cases)) if is_cached(position, rate)]

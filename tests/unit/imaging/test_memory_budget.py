@@ -76,6 +76,21 @@ def test_a_scan_that_cannot_fit_is_reported_before_any_is_read(tmp_path, caplog)
     assert [record.getMessage().split()[1] for record in caplog.records] == ["case2"]
 
 
+@pytest.mark.torch
+@pytest.mark.parametrize("has_label", [True, False])
+def test_a_scan_that_cannot_fit_is_skipped_if_its_case_is_unusable_anyway(has_label, tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+
+    data = write_dataset(tmp_path, two_organs(), cases=4)
+    image = nibabel.Nifti1Image(two_organs(), np.diag([5e3, 5e3, 5e3, 1]))
+    nibabel.save(image, data / "imagesTr/case2_0000.nii.gz")
+    if not has_label:
+        (data / "labelsTr/case2.nii.gz").unlink()
+    plan = a_plan(spacing=[1, 1, 1])
+    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"unreadable_cases": "skip"})})
+    assert load_cases([data], plan, 2).skipped == 1
+
+
 def test_a_file_with_one_axis_costs_only_its_case(tmp_path):
     data = write_dataset(tmp_path, two_organs())
     nibabel.save(nibabel.Nifti1Image(np.ones(9, np.uint8), np.eye(4)), data / "imagesTr/case1_0000.nii.gz")
