@@ -150,7 +150,8 @@ class PreparedCases(Generic[T]):
 
     def _keys_of(self, folder: Folder, cases: Sequence[Case]) -> list[str]:
         """Return digests that change with everything that a prepared case depends on; "" where none can last."""
-        if not self._cache.is_lasting:
+        # A researcher's own code may load several times or in several processes, which would delete each other's files.
+        if not (self._cache.is_lasting and self._plan.model.is_built_in):
             return [""] * len(cases)
         labels = sorted((name, sorted(values)) for name, values in folder.labels.items())
         settings = (importlib.metadata.version("fedward"), self._plan.digest(), labels, sorted(folder.undrawn))

@@ -6,6 +6,7 @@ from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_
 from tests.unit.node.trainer import brats_folders as folders
 
 from fedward_imaging.training.case_files import FOLDER
+from fedward_protocol.plan.model import Script
 
 pytestmark = pytest.mark.torch
 
@@ -89,6 +90,17 @@ def test_a_damaged_copy_is_prepared_again(data, volume, damage):
     path = min(volume.iterdir())
     path.write_bytes(damage(path.read_bytes()))
     np.testing.assert_array_equal([each["image"] for each in load(data)], wanted)
+
+
+def test_a_script_may_load_twice_and_leaves_nothing_on_the_volume(data, volume, tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+
+    plan = a_plan()
+    plan = plan.model_copy(update={"model": plan.model.model_copy(update={"script": Script(entry="train.py")})})
+    first = load_cases([data], plan, 1)
+    load_cases([write_dataset(tmp_path / "other", two_organs())], plan, 1)
+    assert first.training[0]()["image"].shape == (1, 16, 16, 16)
+    assert not files(volume)
 
 
 @pytest.mark.parametrize(("rate", "count"), [(0, 0), (0.3, 1), (0.5, 2), (0.99, 3)])
