@@ -43,7 +43,7 @@ def configure(
     Args:
         statistics: by site; their order does not matter.
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept but `model.auto`.
-        effort: "quick" for minutes on a CPU, "full" for the best model on GPUs.
+        effort: "quick" for minutes on a CPU, "full" for a long training on GPUs.
         task: the job's, as a plan names it.
         memory_gib: memory for a training step at each site.
         has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
