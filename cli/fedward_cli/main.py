@@ -24,6 +24,7 @@ from fedward_cli.commands.terminal import warn
 from fedward_cli.deprecated.arguments import normalised
 from fedward_cli.errors import BAD_INPUT, FAILED, InputError
 from fedward_imaging.training.openmp import limit_spinning
+from fedward_protocol.quantities import invalid_variables
 
 # The commands and options were released as names of this module.
 __all__ = [
@@ -71,6 +72,8 @@ def _root(
 
         typer.echo(f"fedward {version_of('fedward')}")
         raise typer.Exit
+    if wrong := invalid_variables():
+        raise InputError(*wrong)
     if context or kubeconfig:
         from fedward_cli.cluster.kubectl import use
 

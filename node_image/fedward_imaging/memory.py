@@ -8,7 +8,9 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
-LIMIT = "FEDWARD_MEMORY_BYTES"
+from fedward_protocol.quantities import MEMORY_BYTES, read_variable
+
+LIMIT = MEMORY_BYTES
 """Environment variable with the most bytes of memory, for a limit that the container does not show."""
 _BUDGET_SHARE = 0.25
 """Of the limit. The cache may take another quarter, and the network needs the rest."""
@@ -72,8 +74,8 @@ def _limits() -> list[tuple[int, int]]:
         path = Path("/sys/fs/cgroup", limit)
         with contextlib.suppress(OSError, ValueError):
             found.append((int(path.read_text()), _number_after(used, path.with_name("memory.stat"))))
-    if (given := os.environ.get(LIMIT, "")).isdecimal():
-        found.append((int(given), _own_memory()))
+    if (given := read_variable(LIMIT)) is not None:
+        found.append((given, _own_memory()))
     return found
 
 

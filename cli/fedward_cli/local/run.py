@@ -57,6 +57,7 @@ from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNI
 from fedward_operator import reasons
 from fedward_protocol import logs
 from fedward_protocol.plan import Plan
+from fedward_protocol.quantities import invalid_variables
 from fedward_protocol.reasons import Reason, describe
 from fedward_protocol.scores.overall import direction_warning
 from fedward_protocol.wire import federation_pb2 as pb
@@ -102,7 +103,7 @@ def run_local(
     Raises:
         InputError: the job cannot run, the folder is in use or contains another plan, or a setting is invalid.
     """
-    if wrong := logs.invalid_settings(os.environ):
+    if wrong := logs.invalid_settings(os.environ) + invalid_variables():
         raise InputError(*wrong)
     if baselines:
         _check_baselines(job)

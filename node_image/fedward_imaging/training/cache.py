@@ -15,10 +15,11 @@ from typing import Any
 
 from fedward_imaging.memory import available_memory
 from fedward_imaging.training.case_files import Arrays, lasting_folder, map_arrays, open_case, write_arrays, write_case
+from fedward_protocol.quantities import CACHE_BYTES, read_variable
 
 __all__ = ["LIMIT", "Arrays", "Cache", "available_memory", "is_cached"]
 
-LIMIT = "FEDWARD_CACHE_BYTES"
+LIMIT = CACHE_BYTES
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
 _EVICTION_SHARE = 0.2
 """The share of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
@@ -57,8 +58,8 @@ class Cache:
         self._sizes = {path.stem: path.stat().st_size for path in self._folder.glob(f"*{_ENDING}") if self._lasting}
         self._on_disk = sum(self._sizes.values())
         disk = shutil.disk_usage(self._folder)
-        limit = os.environ.get(LIMIT, "")
-        self._most_on_disk = int(limit) if limit.isdecimal() else disk.total
+        limit = read_variable(LIMIT)
+        self._most_on_disk = disk.total if limit is None else limit
         is_pod = bool(os.environ.get("KUBERNETES_SERVICE_HOST"))
         self._spared_space = max((disk.free + self._on_disk) / 2, _EVICTION_SHARE * disk.total if is_pod else 0)
         memory = available_memory()

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
-import os
 import re
 import sys
 from importlib.util import find_spec
@@ -13,9 +12,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from fedward_protocol.quantities import GPUS, read_variable
 from fedward_protocol.reasons import Reason, RefusedError
 
-VARIABLE = "FEDWARD_GPUS"
+VARIABLE = GPUS
 """The number of GPUs that must work; the site's operator sets it."""
 TIMEOUT_S = 300.0
 """Loading torch and CUDA from a cold disk can take minutes; a broken driver can hang for ever."""
@@ -91,8 +91,7 @@ async def _run_check(result: Path) -> str | None:
 
 
 def _allocated() -> int:
-    count = os.environ.get(VARIABLE, "")
-    return int(count) if count.isdecimal() else 0
+    return read_variable(VARIABLE) or 0
 
 
 def _driver_version() -> str | None:

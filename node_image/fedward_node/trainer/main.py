@@ -27,6 +27,7 @@ from fedward_protocol import job_token, logs
 from fedward_protocol.datasets import enrolment
 from fedward_protocol.plan import Data, Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
+from fedward_protocol.quantities import FRESH_PODS, PROCESSES, invalid_variables, read_variable
 from fedward_protocol.reasons import Reason, RefusedError, describe
 
 EXIT_REFUSED = 4
@@ -44,6 +45,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run a subcommand and return the exit code."""
     limit_spinning()
     chosen = _parser().parse_args(arguments)
+    if wrong := invalid_variables():
+        raise SystemExit("; ".join(wrong))
     logs.configure("trainer")
     try:
         return _run(chosen)
@@ -96,8 +99,8 @@ def _run(chosen: argparse.Namespace) -> int:
                 token.site,
                 (chosen.data,),
                 chosen.state / "program",
-                processes=int(os.environ.get("FEDWARD_PROCESSES", "0")) or None,
-                has_fresh_pods=int(os.environ.get("FEDWARD_FRESH_PODS", "0")) > 0,
+                processes=read_variable(PROCESSES) or None,
+                has_fresh_pods=bool(read_variable(FRESH_PODS)),
                 min_cases=token.min_cases,
             )
             os.environ[enrolment.VARIABLE] = str(enrolment.CohortFolder.of_trainer(chosen.state).path)

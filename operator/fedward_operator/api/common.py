@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from datetime import timedelta
-from decimal import Decimal
 from typing import Annotated, Any, Literal
 
 from pydantic import (
@@ -20,6 +19,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 
 from fedward_protocol.plan import Name
+from fedward_protocol.quantities import parse_quantity as parse_quantity
 
 _DURATION = r"^([0-9]{1,4}h)?([0-9]{1,6}m)?([0-9]{1,8}(\.[0-9]{1,3})?s)?$"
 _PERCENTAGE = r"^([1-9]|[1-9][0-9]|100)%$"
@@ -91,20 +91,6 @@ Quorum = Annotated[
 ]
 
 Quantity = Annotated[str, StringConstraints(pattern=r"^[0-9]{1,12}(\.[0-9]{1,3})?(m|k|Ki|M|Mi|G|Gi|T|Ti)?$")]
-
-_UNITS = {
-    "": Decimal(1),
-    "m": Decimal("0.001"),
-    **{unit: Decimal(1000) ** power for power, unit in enumerate(("k", "M", "G", "T"), 1)},
-    **{f"{unit}i": Decimal(1024) ** power for power, unit in enumerate(("K", "M", "G", "T"), 1)},
-}
-
-
-def parse_quantity(text: str) -> Decimal:
-    """Parse a Kubernetes quantity: `16Gi`, `500m`, `4`."""
-    number, unit = re.fullmatch(r"([0-9.]+)([A-Za-z]*)", text).groups()  # type: ignore[union-attr]
-    return Decimal(number) * _UNITS[unit]
-
 
 LabelKey = Annotated[
     str,

@@ -22,6 +22,12 @@ def test_the_budget_is_a_part_of_the_limit(monkeypatch):
     assert memory_budget() <= 2**28
 
 
+@pytest.mark.parametrize(("given", "nbytes"), [("0.5G", 5 * 10**8), ("64Mi", 2**26), (" 1000 ", 1000)])
+def test_the_limit_may_have_a_unit(given, nbytes, monkeypatch):
+    monkeypatch.setenv(LIMIT, given)
+    assert memory_limit() == nbytes
+
+
 def test_work_that_fits_runs_together_and_larger_work_alone():
     budget = Budget(10)
     both = threading.Barrier(2)

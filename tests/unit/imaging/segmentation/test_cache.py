@@ -29,3 +29,12 @@ def test_a_nearly_full_disk_is_spared_only_where_pods_are_evicted(is_pod, tmp_pa
     image = np.ones(8)
     read = Cache(tmp_path).keep({"image": image})
     assert np.shares_memory(read()["image"], image) == is_pod
+
+
+def test_the_limit_may_have_a_unit(tmp_path, monkeypatch):
+    monkeypatch.setenv(LIMIT, "1Ki")
+    monkeypatch.setenv("FEDWARD_CACHE_FOLDER", str(tmp_path))
+    cache = Cache()
+    cache.keep({"image": np.ones(1000)}, "large")
+    cache.keep({"image": np.ones(8)}, "small")
+    assert [path.stem for path in tmp_path.iterdir()] == ["small"]
