@@ -60,7 +60,8 @@ def recognises_hospitals(split: SplitScores) -> str:
             advice = "Test at a hospital that has both."
         elif pooled.value - within.value >= _NOTABLE_DIFFERENCE:
             finding = f"{start}, but only {number(within.value, within)} among cases of the same hospital."
-            advice = "Quote the AUC within sites, and test at an external site."
+            advice = "Quote the AUC within sites"
+            advice += "." if split.split == "external" else ", and test at an external site."
         else:
             continue
         cause = (

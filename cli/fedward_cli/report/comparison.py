@@ -53,7 +53,7 @@ class Comparison:
         for split in SPLITS:
             for run, scores in self._having(split).items():
                 for score in scores.overall:
-                    row = rows.setdefault((split, _row_name(score)), [UNKNOWN] * len(self.names))
+                    row = rows.setdefault((split, _row_name(score, scores)), [UNKNOWN] * len(self.names))
                     row[run] = wording.figure(score)
         return Table(["split", "metric", *self.names], [[*key, *row] for key, row in rows.items()])
 
@@ -128,9 +128,9 @@ def _short_names(paths: Sequence[Path]) -> list[str]:
     return [str(Path(*path.parts[-depth:])) for path in paths]
 
 
-def _row_name(score: Score) -> str:
+def _row_name(score: Score, split: SplitScores) -> str:
     is_unmarked = score.statistic.startswith("mean of") and not score.metric.endswith(OF_SITES)
-    return wording.title(score.metric) + (f", {score.statistic}" if is_unmarked else "")
+    return split.name(score.metric) + (f", {score.statistic}" if is_unmarked else "")
 
 
 def _cases(scores: SplitScores) -> frozenset[tuple[str, int]]:

@@ -11,7 +11,7 @@ from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.rendering import render
-from fedward_cli.report.scoreboard import SplitScores, cautions, limits
+from fedward_cli.report.scoreboard import SplitScores, cautions, limits, unit_notes
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
@@ -60,7 +60,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         has_local_tensors="model.local" in settings,
-        limits=[*weaknesses(board, result), *cautions(board), *limits(board, result)],
+        limits=[*weaknesses(board, result), *cautions(board), *limits(board, result), *unit_notes(board, result)],
         warnings=read_warnings(out),
     )
     write_file(out / MODEL_CARD, text)

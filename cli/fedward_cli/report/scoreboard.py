@@ -84,12 +84,13 @@ class SplitScores:
         return min(scores, key=lambda score: direction * score.value) if direction and len(scores) > 1 else None
 
     def name(self, metric: str, label: str = "") -> str:
-        """Return a metric's name for people."""
-        return f"{title(metric)} of {self.label_name(label)}" if label else title(metric)
+        """Return a metric's name for people, with its unit."""
+        name = f"{title(metric)} of {self.label_name(label)}" if label else title(metric)
+        return name + wording.in_unit(metric, self._result)
 
     def overview(self) -> Table:
         """Return a row for each metric."""
-        rows = [[title(score.metric), figure(score), wording.basis(score)] for score in self.overall]
+        rows = [[self.name(score.metric), figure(score), wording.basis(score)] for score in self.overall]
         has_intervals = any(score.low is not None for score in self.overall)
         return Table(["metric", "value (95 % interval)" if has_intervals else "value", "basis"], rows)
 
@@ -111,7 +112,7 @@ class SplitScores:
         first = metrics[0] if metrics else "dice"
         is_classifier = "sensitivity" in metrics
         header = ["class", "positives"] if is_classifier else ["label", "scored on"]
-        header += map(title, metrics)
+        header += map(self.name, metrics)
         sites = self.sites if with_sites and len(self.sites) > 1 else []
         is_crowd = len(sites) > _MOST_SITE_COLUMNS
         header += [f"worst site's {title(first)}"] if is_crowd else [f"{title(first)}, {site}" for site in sites]
@@ -224,6 +225,12 @@ def cautions(board: list[SplitScores]) -> Iterator[str]:
             "the sites have not counted at the threshold. Their intervals leave out this error; tables/scores.csv has "
             "the bound of each."
         )
+
+
+def unit_notes(board: list[SplitScores], result: Result) -> Iterator[str]:
+    """Yield when a distance is not in millimetres."""
+    if any("mm" in wording.in_unit(metric, result).split() for split in board for metric in split.metrics):
+        yield "Distances are in mm, but in pixels for images without a spacing, such as PNG."
 
 
 def limits(board: list[SplitScores], result: Result) -> Iterator[str]:

@@ -67,9 +67,8 @@ def _table(rows: Sequence[_Row], main: str, sites: int, result: Result) -> Table
         released = {site for score in row.values() for site in score.sites}
         figures = [wording.figure(row.get(metric)) for metric in metrics]
         lines.append([_name(first), _class(first, result), _size(row), f"{len(released)} of {sites}", *figures])
-    return Table(
-        ["subgroup", "class", "patients", "sites", *map(wording.title, metrics)], lines
-    ).without_empty_columns()
+    titles = [wording.title(metric) + wording.in_unit(metric, result) for metric in metrics]
+    return Table(["subgroup", "class", "patients", "sites", *titles], lines).without_empty_columns()
 
 
 def _name(score: SubgroupScore) -> str:

@@ -20,13 +20,26 @@ from fedward_protocol.scores.region_metrics import (
 _LEARNT_DICE = 0.2
 _NOTABLE_SHARE = 0.25
 """Of the labels in the scored cases."""
+_COMPARE_DATA = "Compare the channels and labels of these cases with those of the training (fedward data check)."
+_KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes its scores optimistic."
 
 
 def weaknesses(board: list[SplitScores], result: Result) -> Iterator[str]:
-    """Yield each weakness once, from the first split that shows it. Withheld scores show none."""
-    for check in (_unlearnt, _too_large, _too_many_pieces) if result.regions else (recognises_hospitals,):
-        if sentence := next(filter(None, map(check, board)), ""):
+    """Yield the weaknesses, and what to do about them. Withheld scores show none."""
+    if not result.regions:
+        if sentence := next(filter(None, map(recognises_hospitals, board)), ""):
             yield sentence
+        return
+    for split in board:
+        found = {finding: remedy for check, remedy in _REMEDIES.items() if (finding := check(split))}
+        if not found:
+            continue
+        if split.split == "external" or not result.rounds_planned:
+            yield " ".join([*found, _COMPARE_DATA])
+        elif split.split == "test":
+            yield " ".join([*found, _KEEP_TEST])
+        else:
+            yield from (f"{finding} {remedy}" for finding, remedy in found.items())
 
 
 def _unlearnt(split: SplitScores) -> str:
@@ -38,36 +51,30 @@ def _unlearnt(split: SplitScores) -> str:
     ]
     if not poor:
         return ""
-    finding = f"The model hardly finds {show_names(poor)} in the {split.split} cases."
-    if split.split == "external":
-        return f"{finding} Compare that site's channels and labels with those of the training (fedward data check)."
-    return (
-        f"{finding} Check the label's cases and size with fedward data check. For a small label set a finer "
-        "training.spacing; otherwise add rounds, or train with --effort full."
-    )
+    return f"The model hardly finds {show_names(poor)} in the {split.split} cases."
 
 
 def _too_large(split: SplitScores) -> str:
-    return _excess(
-        split,
-        TOO_LARGE,
-        f"over {MOST_VOLUME_RATIO} times as large",
-        "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
-    )
+    return _excess(split, TOO_LARGE, f"over {MOST_VOLUME_RATIO} times as large")
 
 
 def _too_many_pieces(split: SplitScores) -> str:
-    return _excess(
-        split,
-        TOO_MANY_PIECES,
-        f"in far more pieces (over {MOST_PIECES_RATIO} times as many, plus {SPARE_PIECES})",
-        "Look at the predictions. If a label is always one piece, name it in training.largestComponent; otherwise "
-        "add rounds, or train with --effort full.",
-    )
+    how = f"in far more pieces (over {MOST_PIECES_RATIO} times as many, plus {SPARE_PIECES})"
+    return _excess(split, TOO_MANY_PIECES, how)
 
 
-def _excess(split: SplitScores, metric: str, how: str, remedy: str) -> str:
+def _excess(split: SplitScores, metric: str, how: str) -> str:
     score = split.get("", metric)
     if score is None or score.value < _NOTABLE_SHARE:
         return ""
-    return f"For {100 * score.value:.0f} % of the labels in the {split.split} cases, the prediction is {how}. {remedy}"
+    return f"For {100 * score.value:.0f} % of the labels in the {split.split} cases, the prediction is {how}."
+
+
+_REMEDIES = {
+    _unlearnt: "Check the label's cases and size with fedward data check. For a small label set a finer "
+    "training.spacing; otherwise add rounds, or train with --effort full.",
+    _too_large: "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
+    _too_many_pieces: "Look at the predictions. If a label is always one piece, name it in training.largestComponent; "
+    "otherwise add rounds, or train with --effort full.",
+}
+"""Each check with its advice on tuning, which only validation scores may prompt."""

@@ -12,7 +12,7 @@ from fedward_cli.records.scores import UNBOUNDED
 from fedward_cli.report.guarantees import guarantee as guarantee  # its released import path
 from fedward_cli.report.table import UNKNOWN
 from fedward_protocol.classifier import show_threshold
-from fedward_protocol.scores.known_metrics import digits_of, known_metric
+from fedward_protocol.scores.known_metrics import digits_of, known_metric, unit_of
 
 APPROXIMATELY = "≈"
 
@@ -25,13 +25,20 @@ def title(metric: str) -> str:
     return known.label if known else metric
 
 
+def in_unit(metric: str, result: Result) -> str:
+    """Return what follows a metric's name, such as " in mm". The unit of a program's metric is unknown."""
+    if result.task_record is None:
+        return ""
+    # A result does not record whether each site's pictures had a spacing.
+    unit = unit_of(metric, may_lack_spacing=result.task_record.has_2d_regions)
+    return f" in {unit}" if unit else ""
+
+
 def axis_title(name: str, result: Result) -> str:
     """Return the title of a plot: "HD95 of liver in mm, lower is better"."""
     metric, region = split_name(name, result.regions)
     text = f"{title(metric)} of {region}" if region else title(metric)
-    known = known_metric(metric)
-    if known and known.unit and result.is_built_in:  # a program may use another unit
-        text += f" in {known.unit}"
+    text += in_unit(metric, result)
     return f"{text}, lower is better" if result.direction_of(metric) < 0 else text
 
 

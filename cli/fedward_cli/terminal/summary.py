@@ -10,7 +10,7 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import MODEL_CARD, OWN_MODELS, TABLES, Result, read_warnings
 from fedward_cli.report.classifier import confusion_table
 from fedward_cli.report.own_models import own_models
-from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
+from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard, unit_notes
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
@@ -33,6 +33,7 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     board = scoreboard(result)
     for split in board:
         yield from _scores(split, result, in_detail=split is board[0] or split.split == "external")
+    yield from unit_notes(board, result)
     yield from decisions(result)
     yield from cautions(board)
     yield from weaknesses(board, result)

@@ -111,6 +111,13 @@ def digits_of(name: str) -> int:
     return metric.digits if metric else 3
 
 
+def unit_of(name: str, *, may_lack_spacing: bool) -> str:
+    """Return the unit in which a built-in task reports a metric; empty for a pure number."""
+    metric = known_metric(name)
+    unit = metric.unit if metric else ""
+    return "mm or px" if unit == "mm" and may_lack_spacing else unit
+
+
 def by_relevance(names: Iterable[str], chosen: str = "") -> list[str]:
     """Order metrics: the chosen one, well-known ones, unknown ones, and last counters such as `epoch`."""
 

@@ -1,10 +1,12 @@
 """What the summary, the report and the model card state about a poor model."""
 
+import re
+
 import numpy as np
 import pytest
 from tests.unit.cli import runs
 
-from fedward_cli.records import MODEL_CARD, RESULT, Mean, write_record
+from fedward_cli.records import MODEL_CARD, RESULT, Mean, Score, write_record
 from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
 from fedward_cli.terminal.summary import achievements
@@ -18,10 +20,11 @@ FINDINGS = {
 }
 
 
-def texts(folder, values):
+def texts(folder, values, **changes):
     metrics = {name: Mean(sum=6 * value, count=6) for name, value in values.items()}
     sites = runs.site_results(runs.SITES, 6, metrics=metrics)
     result = runs.result(sites=sites, metric="dice", segmentation=Segmentation(regions=("liver", "cyst")))
+    result = result.model_copy(update=changes)
     write_record(folder / RESULT, result)
     report = write_report(folder).read_text("utf-8")
     return "\n".join(achievements(result, folder)), report, (folder / MODEL_CARD).read_text("utf-8")
@@ -34,6 +37,40 @@ def test_each_weakness_is_named_where_it_applies_and_only_there(poor, tmp_path):
         assert [name for name, (_, sentence) in FINDINGS.items() if sentence in text] == ([poor] if poor else [])
         assert ("--effort full" in text) == bool(poor)
         assert "too_large" not in text
+
+
+def scores(split, poor):
+    metric, label = ("dice", "cyst") if poor == "dice_cyst" else (poor, "")
+    values = {("dice", ""): 0.8, (metric, label): FINDINGS[poor][0]}
+    return tuple(
+        Score(split=split, site=site, metric=metric, label=label, value=value)
+        for site in ("", runs.SITES[0])
+        for (metric, label), value in values.items()
+    )
+
+
+@pytest.mark.parametrize("poor", FINDINGS)
+@pytest.mark.parametrize(("split", "rounds"), [("external", 6), ("validation", 0), ("test", 6)])
+def test_only_the_validation_of_a_training_leads_to_advice_on_tuning(split, rounds, poor, tmp_path):
+    for text in texts(tmp_path, GOOD, scores=scores(split, poor), rounds_planned=rounds):
+        assert FINDINGS[poor][1].replace("validation", split) in text
+        assert "add rounds" not in text
+
+
+@pytest.mark.parametrize("other", ["external", "test"])
+def test_another_split_does_not_hide_the_advice_from_the_validation(other, tmp_path):
+    for text in texts(tmp_path, GOOD, scores=scores(other, "dice_cyst") + scores("validation", "dice_cyst")):
+        assert f"(Dice 0.050) in the {other} cases" in text
+        assert FINDINGS["dice_cyst"][1] in text
+        assert text.count("add rounds") == 1
+
+
+@pytest.mark.parametrize(("dimensions", "unit"), [(3, " in mm"), (2, " in mm or px"), (None, "")])
+def test_a_distance_has_its_unit_unless_a_program_reports_it(dimensions, unit, tmp_path):
+    task = dimensions and Segmentation(regions=("liver", "cyst"), dimensions=dimensions)
+    for text in texts(tmp_path, GOOD | {"hd95": 3.0, "hd95_cyst": 4.0}, segmentation=task):
+        assert set(re.findall(r"(?<!<b>)HD95( in mm(?: or px)?)?", text)) == {unit}
+        assert ("without a spacing" in text) == bool(unit)
 
 
 def test_excess_is_the_share_of_a_cases_labels_whose_prediction_is_too_large_or_scattered():
