@@ -9,13 +9,13 @@ from typing import Any
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.topology import Size, Topology, plan_kernels, plan_strides
 from fedward_protocol.plan import Network
+from fedward_protocol.plan.deep_supervision import HEADS, MOST_STAGES
 from fedward_protocol.plan.model import SLICE_NETWORKS
 
 FULL_FILTERS = 32
 """Of a DynUNet's first stage at full effort."""
 _FEWEST_STAGES = 3
 """DynUNet refuses fewer."""
-_MOST_STAGES = 16
 _OVERHEADS = {
     "AttentionUnet": 1.5,
     "BasicUNet": 1.0,
@@ -128,7 +128,17 @@ def _further_heads(draft: Draft, stages: int) -> int:
     # The heads would receive noise too, and other weights do not have them.
     if draft.is_quick or draft.has_sites_of_0_3 or draft.has_noise or draft.get("model.initial") is not None:
         return 0
-    return 0 if draft.get("model.network.args.deep_supervision") is False else stages - _FEWEST_STAGES
+    is_wanted = draft.get("model.network.args.deep_supervision")
+    if is_wanted is None:
+        # Heads that the job's patterns do not foresee would leave the site, or stay frozen at random values.
+        patterns = _tensor_patterns(draft)
+        is_wanted = not patterns or any(HEADS in pattern for pattern in patterns)
+    return stages - _FEWEST_STAGES if is_wanted else 0
+
+
+def _tensor_patterns(draft: Draft) -> list[str]:
+    excluded = [pattern for rule in draft.get("privacy.filters") or () for pattern in rule.get("tensors", ())]
+    return [*(draft.get("model.local") or ()), *(draft.get("model.trainable") or ()), *excluded]
 
 
 def _name(draft: Draft) -> str:
@@ -173,7 +183,7 @@ def _filters(name: str, args: Mapping[str, Any]) -> list[int]:
 
 def _entries(args: Mapping[str, Any], name: str) -> list[Any]:
     entries = args.get(name)
-    if not isinstance(entries, list) or not 0 < len(entries) <= _MOST_STAGES:
+    if not isinstance(entries, list) or not 0 < len(entries) <= MOST_STAGES:
         raise ConfigurationError(f"model.network.args.{name} must be a list with an entry for each stage")
     return entries
 

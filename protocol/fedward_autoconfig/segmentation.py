@@ -19,6 +19,7 @@ from fedward_autoconfig.settings import Settings
 from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
+from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
 from fedward_protocol.plan.model import DINOV2
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.scores.brats import NAMES as BRATS_REGIONS
@@ -49,6 +50,9 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
         yield "model.network.name", f"{DINOV2} classifies; name the column to predict in data.targets"
     elif network and network.pretrained == DINOV2_SMALL.name:
         yield "model.network.pretrained", f"{DINOV2_SMALL.name} fits only {DINOV2}, and not {network.name}"
+    if job.rounds and overlooked_heads(job.model, job.model.local):
+        remedy = f"add {HEADS}.* and *.{TIED_HEAD}.*"
+        yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"
     if job.training.adaptation_rounds and job.model.local:
         yield "training.adaptationRounds", "model.local gives each site its own model already; remove one of the two"
     if job.training.adaptation_rounds and job.training.differential_privacy:

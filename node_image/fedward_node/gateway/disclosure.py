@@ -12,6 +12,7 @@ from enum import Enum
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
 from fedward_protocol.plan import Filter, Plan
+from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
 from fedward_protocol.privacy.score_noise import NoisyScores
 from fedward_protocol.scores.estimates.histograms import MOST_CLASSES
@@ -169,7 +170,7 @@ class Allowance:
         return cls(
             min_cases=min_cases,
             has_updates=not plan.is_external(site),
-            filters=(*plan.privacy.filters, *required_filters),
+            filters=tuple(covering_heads(rule, plan.model) for rule in (*plan.privacy.filters, *required_filters)),
             is_masked=plan.aggregation.is_secure,
             has_test=site in plan.test_sites,
             most_metrics=most_metrics if limits.max_metrics is None else min(most_metrics, limits.max_metrics),

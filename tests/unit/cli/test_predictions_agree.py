@@ -9,6 +9,8 @@ from PIL import Image
 from tests.unit.cli import trained_models as models
 from tests.unit.node.trainer import program_agent as agent
 
+from fedward_protocol.plan import Model, Network
+
 pytestmark = pytest.mark.torch
 
 TRAINING = {"localSteps": 120, "optimizer": {"lr": 0.03}, "loss": "DiceCE", "mirror": []}
@@ -114,3 +116,19 @@ def test_single_slices_in_any_plane(shape, grid, tmp_path):
     written = plain_monai(run / "bundle", [scan])
     assert np.array_equal(models.voxels(written).reshape(shape), found)
     assert nibabel.load(written).affine == pytest.approx(models.AFFINE, abs=1e-4)
+
+
+def test_a_network_with_deep_supervision(tmp_path):
+    stages = {"filters": [8] * 3, "kernel_size": [3] * 3, "strides": [1, 2, 2], "upsample_kernel_size": [2, 2]}
+    network = Network(name="DynUNet", args=stages | {"deep_supervision": True})
+    plan = models.organ_plan(values=models.VALUES, activation="softmax")
+    plan = plan.model_copy(update={"model": Model(network=network)})
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    scan = tmp_path / "scan.nii.gz"
+    models.save(scan, models.draw()[0], models.AFFINE)
+
+    assert models.predict(run / "bundle", scan, "--out", tmp_path / "out") == 0
+
+    found = models.voxels(tmp_path / "out/scan.nii.gz")
+    assert len(np.unique(found)) > 2
+    assert (models.voxels(plain_monai(run / "bundle", [scan])) != found).sum() <= 1, "rounding may decide a tie"
