@@ -139,3 +139,7 @@ def _cells(prediction: Prediction) -> Iterator[object]:
 
 def _encoded(row: Sequence[object]) -> bytes:
     return exact_csv_text([row]).encode(errors="backslashreplace")
+
+
+classify_all = predict
+"""Its released name."""

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from fedward_cli.tasks import classification, segmentation
 from fedward_cli.tasks.row import TaskCommands
+from fedward_cli.tasks.row import Thresholds as Thresholds  # its released import path
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.applicability import fields_of_other_tasks
 from fedward_protocol.tasks import BuiltInTask, TaskName

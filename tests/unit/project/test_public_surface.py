@@ -156,6 +156,18 @@ def test_every_public_name_of_every_module_can_still_be_used(release):
     assert not broken, "\n".join(broken)
 
 
+@pytest.mark.torch
+@pytest.mark.filterwarnings("ignore:.* has moved; import:DeprecationWarning")
+@pytest.mark.parametrize("version", OFFERED)
+def test_every_module_that_has_moved_since_a_release_can_still_be_imported(version):
+    tree = releases.unpacked(VERSIONS[version])
+    sources = [path.relative_to(tree) for path in tree.glob("*/fedward*/**/*.py")]
+    assert sources
+    for source in sources:
+        if not (ROOT / source).exists():
+            importlib.import_module(".".join(source.with_suffix("").parts[1:]).removesuffix(".__init__"))
+
+
 def definition_of(tree, module, name):
     """Return the statement that defines a name in a release, following the imports that lead to it."""
     path = module.replace(".", "/")
@@ -216,6 +228,8 @@ def test_a_moved_module_is_the_same_object_and_warns_where_it_is_imported(statem
         ("fedward_cli.runs", "outcome", "deliver"),
         ("fedward_cli.results", "records", "parse"),
         ("fedward_cli.results", "result", "read_result"),
+        ("fedward_imaging.datasets", "columns", "has_role"),
+        ("fedward_imaging.datasets", "tables", "read_table"),
     ],
 )
 def test_a_module_can_be_imported_from_a_package_whose_modules_went_to_different_places(package, module, name):
