@@ -42,7 +42,7 @@ def measure(*settings: str, lora: bool = False) -> Shares:
             Path(scratch, site).mkdir()
         request = Request(
             source=Path(bytes_program.__file__),
-            sites=[f"{site}={scratch}/{site}" for site in SITES],
+            sites={site: Path(scratch, site) for site in SITES},
             rounds=ROUNDS,
             overrides=settings,
             arguments=["lora"] if lora else [],

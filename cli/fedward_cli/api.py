@@ -140,8 +140,8 @@ def run(
             raise InputError(f"{name}: takes a list, such as {value.split()}")
     request = Request(
         source=None if source is None else Path(source).expanduser(),
-        sites=_site_options(sites),
-        external_sites=_site_options(external_sites),
+        sites=dict(sites or {}),
+        external_sites=dict(external_sites or {}),
         test_fraction=test_fraction,
         train_alone=train_alone,
         rounds=rounds,
@@ -164,10 +164,6 @@ def run(
     for line in summary.problems(result, folder):
         view.say(line)
     return finished
-
-
-def _site_options(sites: Mapping[str, PathLike] | None) -> list[str]:
-    return [f"{name}={os.fspath(folder)}" for name, folder in (sites or {}).items()]
 
 
 def _in_thread(work: Callable[[threading.Event], Result]) -> Result:

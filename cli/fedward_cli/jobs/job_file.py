@@ -19,7 +19,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.jobs import yaml_text
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.new_job import new_job, site_documents
-from fedward_cli.jobs.overrides import Override, apply_overrides
+from fedward_cli.jobs.overrides import Override, apply_overrides, origin_of
 from fedward_cli.records import Configuration
 from fedward_operator.api import API_VERSION, ConfigMap, FederatedSite, Resource, SitePolicy
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
@@ -42,6 +42,8 @@ from fedward_protocol.tasks import task_of_job
 
 FEDERATION = "fedward.localhost"
 """Trust domain of local runs; names below .localhost never leave the machine."""
+_NO_SOURCE = Path("the job")
+"""What messages call a job without a file. Its folder is the working directory."""
 _KINDS: dict[str, type[Resource]] = {
     kind.__name__: kind for kind in (FederatedJob, FederatedSite, SitePolicy, ConfigMap)
 }
@@ -222,7 +224,7 @@ def load_job(
     Raises:
         InputError: with everything that is wrong.
     """
-    path = source or Path("--site")
+    path = source or _NO_SOURCE
     documents = _documents(source, folders, arguments, spec, include)
     jobs = [each for each in documents if each["kind"] == "FederatedJob"]
     if len(jobs) != 1:
@@ -230,10 +232,10 @@ def load_job(
     if folders:
         documents = [each for each in documents if each["kind"] in ("FederatedJob", "ConfigMap")]
         overrides = [Override("sites", {"names": sorted(folders)}, "--site"), *overrides]
-    apply_overrides(jobs[0], overrides, path.parent)
+    applied = apply_overrides(jobs[0], overrides, path.parent)
     if isinstance(changed := jobs[0].get("spec"), dict) and changed.get("sites") == {}:
         raise InputError(f"{path}: names no data; add --site NAME=DIR for each site")
-    found = _validate(path, documents)
+    found = _validate(path, documents, applied)
     job = next(each for each in found if isinstance(each, FederatedJob))
     _check_network_arguments(path, job)
     if folders:
@@ -339,7 +341,7 @@ def _read_yaml(file: Path) -> list[dict[str, Any]]:
     return documents
 
 
-def _validate(file: Path, documents: Sequence[dict[str, Any]]) -> list[Resource]:
+def _validate(file: Path, documents: Sequence[dict[str, Any]], applied: Sequence[Override] = ()) -> list[Resource]:
     found, messages = [], []
     for each in documents:
         kind = _KINDS[each["kind"]]
@@ -347,7 +349,10 @@ def _validate(file: Path, documents: Sequence[dict[str, Any]]) -> list[Resource]
             # Strictly and from JSON, so that a value means what it means to the API server.
             found.append(kind.model_validate_json(json.dumps(each), strict=True, by_alias=True, by_name=False))
         except ValidationError as error:
-            messages += [f"{file}: {each['kind']}: {_explain(details, kind)}" for details in error.errors()]
+            for details in error.errors():
+                option = origin_of(details, each, applied) if kind is FederatedJob else None
+                origin = option or f"{file}: {each['kind']}"
+                messages.append(f"{origin}: {_explain(details, kind)}")
     if messages:
         raise InputError(*messages)
     return found

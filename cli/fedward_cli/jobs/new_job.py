@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
@@ -29,17 +30,28 @@ def parse_sites(options: Sequence[str], flag: str = "--site") -> dict[str, Path]
     folders: dict[str, Path] = {}
     for option in options:
         name, _, text = option.partition("=")
-        folder = Path(text).expanduser()
         if not (name and text):
             raise InputError(f"{flag} {option}: must look like {flag} north=data/north")
-        if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
-            raise InputError(f"{flag} {option}: use lower-case letters, digits and hyphens in the name")
         if name in folders:
             raise InputError(f"{flag} {option}: there is a second site of this name")
-        if not folder.is_dir():
-            raise InputError(f"{flag} {option}: there is no folder {folder}")
-        folders[name] = folder.resolve()
+        folders[name] = site_folder(name, text, f"{flag} {option}")
     return folders
+
+
+def site_folder(name: str, path: str | os.PathLike[str], origin: str) -> Path:
+    """Check a site's name and folder, and return the folder's absolute path.
+
+    Raises:
+        InputError: one of them is wrong; the message starts with `origin`.
+    """
+    if not re.fullmatch("[a-z0-9]([-a-z0-9]*[a-z0-9])?", name):
+        raise InputError(f"{origin}: use lower-case letters, digits and hyphens in the name")
+    if not os.fspath(path):
+        raise InputError(f"{origin}: names no folder")
+    folder = Path(path).expanduser()
+    if not folder.is_dir():
+        raise InputError(f"{origin}: there is no folder {folder}")
+    return folder.resolve()
 
 
 def new_job(

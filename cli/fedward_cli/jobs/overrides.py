@@ -5,7 +5,8 @@ from __future__ import annotations
 import math
 import os
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -28,19 +29,48 @@ class Override:
     value: object
     origin: str
 
+    @property
+    def keys(self) -> list[str | int]:
+        """The names and positions that lead from the job to the field."""
+        parts = re.split(r"[.\[\]]+", f"spec.{self.field}")
+        return [int(part) if part.isdecimal() else part for part in parts if part]
 
-def apply_overrides(job: dict[str, Any], overrides: Iterable[Override | str], folder: Path) -> None:
+
+def apply_overrides(job: dict[str, Any], overrides: Iterable[Override | str], folder: Path) -> list[Override]:
     """Change a job in place. Weights that this names are in the source's `folder`, or else in the working directory.
+
+    Returns:
+        The overrides, with those in text parsed.
 
     Raises:
         InputError: an override is malformed, or the job has no place for it.
     """
     before = _initial_file(job)
-    for override in overrides:
-        _apply(job, _parse(override) if isinstance(override, str) else override)
+    parsed = [_parse(each) if isinstance(each, str) else each for each in overrides]
+    for override in parsed:
+        _apply(job, override)
     file = _initial_file(job)
     if file and file != before and not (folder / file).is_file():
         job["spec"]["model"]["initial"]["file"] = str(Path(file).expanduser().absolute())
+    return parsed
+
+
+def origin_of(error: Mapping[str, Any], job: Mapping[str, Any], applied: Sequence[Override]) -> str | None:
+    """Return the origin of the last override that set what one of pydantic's errors is about; None if none did."""
+    keys: list[str | int] = []
+    value: Any = job
+    for key in error["loc"]:
+        with suppress(LookupError, TypeError):  # a missing field, or the name of a union's member
+            value = value[key]
+            keys.append(key)
+    # An override also creates the maps above its field.
+    is_no_map = error["type"] == "extra_forbidden" or error["type"].endswith("_type")
+    for override in reversed(applied):
+        has_set_it = keys[: len(override.keys)] == override.keys
+        leads_through_it = override.keys[: len(keys)] == keys
+        if has_set_it or (is_no_map and leads_through_it):
+            return override.origin
+    return None
 
 
 def _initial_file(job: dict[str, Any]) -> str | None:
@@ -59,7 +89,7 @@ def _parse(option: str) -> Override:
         value = next(iter(yaml_text.load_all(text)), None)
     except yaml_text.YamlError as error:
         raise InputError(f"--set {option:.200}: {error}") from error
-    return Override(field, value, f"--set {option}")
+    return Override(field, value, f"--set {option:.200}")
 
 
 def _malformed(origin: str) -> InputError:
@@ -67,8 +97,7 @@ def _malformed(origin: str) -> InputError:
 
 
 def _apply(job: dict[str, Any], override: Override) -> None:
-    parts = re.split(r"[.\[\]]+", f"spec.{override.field}")
-    *parents, last = (int(part) if part.isdecimal() else part for part in parts if part)
+    *parents, last = override.keys
     if not 0 < len(parents) < yaml_text.MAX_DEPTH:
         raise _malformed(override.origin)
     value = _plain(override.value, override.origin)

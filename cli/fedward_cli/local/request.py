@@ -4,31 +4,35 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import TypeAlias
 
 from fedward_cli.data.options import parse_target
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import sourceless_spec
 from fedward_cli.jobs.job_file import JobFile, load_job
-from fedward_cli.jobs.new_job import SOURCELESS_NAME, parse_sites
+from fedward_cli.jobs.new_job import SOURCELESS_NAME, parse_sites, site_folder
 from fedward_cli.jobs.overrides import Override
 from fedward_cli.local.numbering import RUNS, is_run_of
+
+Sites: TypeAlias = Sequence[str] | Mapping[str, str | os.PathLike[str]]
+"""The NAME=DIR options of a command, or from Python the folders by name."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What a user asks to run. Sites are given as NAME=DIR."""
+    """What a user asks to run."""
 
     source: Path | None
-    sites: Sequence[str]
+    sites: Sites
     rounds: int | None = None
     overrides: Sequence[Override | str] = ()
     arguments: Sequence[str] = ()
     include: Sequence[str] = ()
     effort: str | None = None
-    external_sites: Sequence[str] = ()
+    external_sites: Sites = ()
     test_fraction: float | None = None
     train_alone: bool = False
     targets: Sequence[str] = ()
@@ -39,8 +43,11 @@ class Request:
         Raises:
             InputError: with everything that is wrong.
         """
-        folders = self._folders()
-        changes = [*self._shorthands(), *self.overrides]
+        training = _folders(self.sites, "--site", "sites")
+        external = _folders(self.external_sites, "--external-site", "external_sites")
+        self._check_external(training, external)
+        folders = training | external
+        changes = [*self._shorthands(sorted(external)), *self.overrides]
         spec = None if self.source else sourceless_spec(resumed, self._targets())
         job = load_job(self.source, changes, folders, self.arguments, spec=spec, include=self.include)
         if self.effort is None:
@@ -60,23 +67,23 @@ class Request:
         resumed = self.job(first)
         return resumed if is_run_of(first, resumed) else self.job()
 
-    def _folders(self) -> dict[str, Path]:
-        training = parse_sites(self.sites)
-        external = parse_sites(self.external_sites, "--external-site")
+    def _check_external(self, training: Mapping[str, Path], external: Mapping[str, Path]) -> None:
+        if isinstance(self.external_sites, Mapping):
+            origin, needed = "external_sites", "sites, even with rounds=0"
+        else:
+            origin, needed = "--external-site", "a --site NAME=DIR, even with --rounds 0"
         if external and not training:
-            raise InputError("--external-site: a job also needs a --site NAME=DIR, even with --rounds 0")
+            raise InputError(f"{origin}: a job also needs {needed}")
         for name, folder in external.items():
             if name in training or folder in training.values():
-                raise InputError(f"--external-site {name}: a --site has this name or folder, so it is not external")
-        return training | external
+                raise InputError(f"{origin} {name}: a training site has this name or folder, so it is not external")
 
     def _targets(self) -> list[dict[str, object]]:
         targets = map(parse_target, self.targets)
         return [{"name": name, "classes": list(classes)} if classes else {"name": name} for name, classes in targets]
 
-    def _shorthands(self) -> list[Override]:
+    def _shorthands(self, external: Sequence[str]) -> list[Override]:
         """Return the given flags that stand for a field."""
-        external = sorted(each.partition("=")[0] for each in self.external_sites)
         flags = [
             Override("rounds.count", self.rounds, "--rounds"),
             Override("data.targets", self._targets() or None, "--target"),
@@ -85,6 +92,13 @@ class Request:
             Override("evaluation.externalSites", external or None, "--external-site"),
         ]
         return [each for each in flags if each.value is not None]
+
+
+def _folders(sites: Sites, flag: str, argument: str) -> dict[str, Path]:
+    if isinstance(sites, Mapping):
+        # Sites may be numbered.
+        return {str(name): site_folder(str(name), path, f"{argument}[{name!r}]") for name, path in sites.items()}
+    return parse_sites(sites, flag)
 
 
 def override(name: str, value: object) -> str:

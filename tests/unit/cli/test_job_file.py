@@ -9,6 +9,7 @@ import yaml
 from tests.unit.cli.scans import write_site
 from tests.unit.imaging.classification.factories import write_pictures
 
+from fedward_cli import api
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import load_job
@@ -268,3 +269,55 @@ def test_a_source_that_cannot_take_part_is_refused(name, text, message, tmp_path
 def test_a_wrong_site_option_is_named(options, message):
     with pytest.raises(InputError, match=message):
         parse_sites(options)
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+@pytest.mark.parametrize(
+    ("options", "origin"),
+    [
+        ({"overrides": ['evaluation.subgroups=["sex"]', "rounds.count=2"]}, '--set evaluation.subgroups=["sex"]'),
+        ({"overrides": ["training.optimizer={lr: -1}"]}, "--set training.optimizer={lr: -1}"),
+        ({"overrides": ["trainig.optimizer.lr=1"]}, "--set trainig.optimizer.lr=1"),
+        ({"overrides": ["rounds.count=-2"], "rounds": 3}, "--set rounds.count=-2"),
+        (
+            {"overrides": ["privacy.filters=[{name: percentile, keep: 0.2}]", "privacy.filters[0].keep=7"]},
+            "--set privacy.filters[0].keep=7",
+        ),
+        ({"rounds": -1}, "--rounds"),
+        ({"test_fraction": 7}, "--test-fraction"),
+    ],
+)
+def test_a_wrong_value_is_blamed_on_the_option_that_set_it(options, origin, has_file, good, write, tmp_path):
+    with pytest.raises(InputError) as error:
+        Request(write(good) if has_file else None, [f"north={tmp_path}"], **options).job()
+
+    (message,) = error.value.messages
+    assert message.startswith(f"{origin}: ")
+
+
+def test_a_wrong_value_in_a_file_is_not_blamed_on_an_option_beside_it(good, write):
+    path = write(good.replace("network: {name: UNet}", "network: {name: 7}"))
+    with pytest.raises(InputError) as error:
+        load_job(path, ["model.network.args={}"])
+    assert error.value.messages[0].startswith(f"{path}: ")
+
+
+def test_a_conflict_in_a_job_without_a_source_is_not_blamed_on_its_sites(sites):
+    with pytest.raises(InputError, match=r"^the job: .*quorum"):
+        load_job(None, ["rounds.quorum=3"], sites).plan()
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"sites": {"a=b": "."}}, "sites['a=b']: use lower-case letters"),
+        ({"sites": {"a": ""}}, "sites['a']: names no folder"),
+        ({"sites": {"a": "."}, "external_sites": {"b": "nowhere"}}, "external_sites['b']: there is no folder nowhere"),
+        ({"sites": {"a": "."}, "external_sites": {"b": "."}}, "external_sites b: a training site has this name or"),
+        ({"external_sites": {"b": "."}}, "external_sites: a job also needs sites"),
+    ],
+)
+def test_a_wrong_site_from_python_is_named_as_it_was_given(options, message):
+    with pytest.raises(InputError) as error:
+        api.run(**options)
+    assert str(error.value).startswith(message)
