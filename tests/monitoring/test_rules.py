@@ -46,3 +46,19 @@ def test_every_metric_in_dashboards_and_alerts_exists() -> None:
     used = {name for path in files for name in re.findall(r"\bfedward_[a-z_]+", path.read_text())}
     exported = set(re.findall(r"`(fedward_\w+)`", (DOCS / "metrics.md").read_text()))
     assert {re.sub("_bucket$", "", name) for name in used} <= exported
+
+
+@pytest.mark.parametrize(
+    ("alert", "setting"),
+    [
+        ("FedwardQuorumAtRisk", "activeDeadlineSeconds"),
+        ("FedwardQuorumAtRisk", "waitForRepair"),
+        ("FedwardSiteLost", "rounds.grace"),
+        ("FedwardRoundStuck", "rounds.grace"),
+        ("FedwardJobFailingRepeatedly", "backoffLimit"),
+        ("FedwardSiteCertificateExpiring", "sites.certificateLife"),
+    ],
+)
+def test_an_alert_names_the_setting_on_which_its_statement_depends(alert: str, setting: str) -> None:
+    (rule,) = (each for each in RULES if each["alert"] == alert)
+    assert setting in rule["annotations"]["description"]

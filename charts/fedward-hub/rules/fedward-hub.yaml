@@ -12,7 +12,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Site {{ $labels.site }} is offline
-      description: The hub has received no heartbeat for ten minutes. Running jobs continue at the site; new jobs do not start there.
+      description: The hub has received no heartbeat for ten minutes. New jobs do not start there. Running jobs continue only if the gateway of the site still reaches the hub.
       runbook_url: docs/alerts.md#fedwardsiteoffline
 
   - alert: FedwardSiteLost
@@ -25,7 +25,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: Site {{ $labels.site }} left the job {{ $labels.job_namespace }}/{{ $labels.job_name }}
-      description: The trainer of the site has been disconnected for five minutes. Rounds close without the site after their deadline.
+      description: The site has been disconnected or failed for five minutes. Once it has been away for rounds.grace, rounds close without it if the other sites make up the quorum.
       runbook_url: docs/alerts.md#fedwardsitelost
 
   - alert: FedwardSiteNotCounted
@@ -53,7 +53,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} has fewer connected sites than its quorum'
-      description: Only {{ $value }} sites are connected. The job waits, and fails if the sites do not return.
+      description: The number of connected sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones unless it sets waitForRepair.
       runbook_url: docs/alerts.md#fedwardquorumatrisk
 
   - alert: FedwardRoundStuck
@@ -66,7 +66,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: A round of {{ $labels.job_namespace }}/{{ $labels.job_name }} is open after its deadline
-      description: The deadline passed {{ $value | humanizeDuration }} ago and updates are still missing for the quorum.
+      description: The deadline passed {{ $value | humanizeDuration }} ago. The round waits for its quorum, and then up to rounds.grace for the other sites.
       runbook_url: docs/alerts.md#fedwardroundstuck
 
   - alert: FedwardJobFailingRepeatedly
@@ -113,7 +113,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} is not logged to MLflow'
-      description: The MLflow server has missed data of the job for 30 minutes. Training continues.
+      description: The MLflow server has missed data of the job for 30 minutes. This does not affect training.
       runbook_url: docs/alerts.md#fedwardjobnottracked
 
   - alert: FedwardRefusalsRising
@@ -151,7 +151,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The model of {{ $labels.job_namespace }}/{{ $labels.job_name }} performs badly at {{ $labels.site }}
-      description: '{{ $labels.metric }} at this site is {{ $value | printf "%.2f" }} worse than the mean of all sites.'
+      description: '{{ $labels.metric }} at this site is {{ $value | printf "%.2f" }} worse than at all sites together.'
       runbook_url: docs/alerts.md#fedwardsitediverging
 
   - alert: FedwardCACertificateExpiring
@@ -228,7 +228,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} exports no metrics
-      description: The job is active, but Prometheus does not scrape its aggregator.
+      description: The job is active, but its aggregator is down or Prometheus does not scrape it.
       runbook_url: docs/alerts.md#fedwardaggregatormissing
 
   # Without it, the dashboard could not tell "no alert" from "no rules".

@@ -30,7 +30,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} does not make progress
-      description: The trainer has processed no case for 15 minutes.
+      description: The trainer has reported no further case for 15 minutes.
       runbook_url: docs/alerts.md#fedwardtrainerstuck
 
   - alert: FedwardTrainerWaitsForData
@@ -91,7 +91,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The privacy ledger has lost {{ $value }} entries
-      description: The gateway's state was lost or restored from a backup. The spent budget that it reports is too low.
+      description: The gateway's state was lost or restored from a backup. The spent budget that it reports may be too low.
       runbook_url: docs/alerts.md#fedwardledgerbehind
 
   - alert: FedwardSiteCertificateExpiring
@@ -100,7 +100,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: The site certificate expires in {{ $value | humanizeDuration }}
-      description: Renewal has failed for days. After expiry the site needs a new invitation.
+      description: Renewal is overdue, unless the hub sets a short sites.certificateLife. After expiry the site cannot take part in jobs. If its token expires too, it needs a new invitation.
       runbook_url: docs/alerts.md#fedwardsitecertificateexpiring
 
   - alert: FedwardGatewayCertificateExpiring
@@ -127,7 +127,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The SitePolicy is not ready
-      description: The site admits no new jobs.
+      description: The site has no valid SitePolicy, or several. It admits no jobs, and stops running trainers until that is fixed.
       runbook_url: docs/alerts.md#fedwardpolicynotready
 
   - alert: FedwardSiteOperatorStuck
