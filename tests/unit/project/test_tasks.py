@@ -133,18 +133,36 @@ def test_only_a_tasks_own_templates_ask_for_it():
     assert not found, "\n".join(found)
 
 
-def test_the_aggregator_reads_neither_the_task_nor_the_targets():
-    forbidden = {"task", "built_in_task", "is_built_in", "targets", "fedward_protocol.tasks"}
-    paths = sorted(ROOT.glob("server_image/fedward_server/**/*.py"))
-    found = [
-        f"{path.name}:{node.lineno}"
-        for path in paths
-        for node in ast.walk(ast.parse(path.read_text()))
-        if forbidden & {getattr(node, "attr", None), getattr(node, "module", None)}
-    ]
+def used_names(node):
+    """Return the attributes that code reads, the functions that it calls, and what it imports."""
+    names = set()
+    for each in ast.walk(node):
+        match each:
+            case ast.Attribute(attr=name) | ast.Call(func=ast.Name(name)) | ast.ImportFrom(name) | ast.alias(name):
+                names.add(name)
+    return names
 
-    assert paths
-    assert not found
+
+def with_readers(names):
+    """Add the protocol's functions and properties that use one of the names, also through each other."""
+    functions = [
+        (node.name, used_names(node))
+        for path in ROOT.glob("protocol/fedward_protocol/**/*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+    ]
+    while readers := {name for name, used in functions if used & names} - names:
+        names = names | readers
+    return names
+
+
+def test_the_aggregator_never_reads_the_task_and_reads_the_targets_only_for_thresholds():
+    paths = ROOT.glob("server_image/fedward_server/**/*.py")
+    used = {name for path in paths for name in used_names(ast.parse(path.read_text()))}
+
+    assert not used & with_readers({"task", "fedward_protocol.tasks"})
+    # It chooses and delivers thresholds for any job with classes, also that of a training program.
+    assert used & with_readers({"targets"}) == {"given_thresholds", "has_classes"}
 
 
 @pytest.mark.parametrize("task", TASKS.values(), ids=TASKS)
