@@ -24,7 +24,7 @@ class Metric:
         name: the name under which sites report it.
         label: its name in the literature.
         direction: whether a higher or a lower value is better.
-        limits: the lowest and the highest possible value; None if programs use several scales, such as per cent.
+        limits: the lowest and the highest possible value; None if it can have any sign.
         unit: empty for a pure number.
         digits: decimal places in tables.
         synonyms: other words for it in the names that programs choose.
@@ -44,19 +44,19 @@ class Metric:
 METRICS = (
     Metric("dice", "Dice", "maximize", _SHARE, region_rank=1),
     Metric("surface_dice", "surface Dice", "maximize", _SHARE, region_rank=3),
-    Metric("auc", "AUC", "maximize", synonyms=("auroc", "rocauc")),
-    Metric("auc_within_sites", "AUC within sites", "maximize"),
-    Metric("iou", "IoU", "maximize"),
-    Metric("sensitivity", "sensitivity", "maximize"),
-    Metric("specificity", "specificity", "maximize"),
+    Metric("auc", "AUC", "maximize", _SHARE, synonyms=("auroc", "rocauc")),
+    Metric("auc_within_sites", "AUC within sites", "maximize", _SHARE),
+    Metric("iou", "IoU", "maximize", _SHARE),
+    Metric("sensitivity", "sensitivity", "maximize", _SHARE),
+    Metric("specificity", "specificity", "maximize", _SHARE),
     Metric("accuracy", "accuracy", "maximize", _SHARE, synonyms=("acc",)),
-    Metric("ppv", "PPV", "maximize"),
-    Metric("npv", "NPV", "maximize"),
-    Metric("f1", "F1", "maximize"),
+    Metric("ppv", "PPV", "maximize", _SHARE),
+    Metric("npv", "NPV", "maximize", _SHARE),
+    Metric("f1", "F1", "maximize", _SHARE),
     Metric("hd95", "HD95", "minimize", _NOT_NEGATIVE, unit="mm", digits=2, synonyms=("hausdorff",), region_rank=2),
-    Metric("mae", "MAE", "minimize"),
-    Metric("mse", "MSE", "minimize"),
-    Metric("rmse", "RMSE", "minimize"),
+    Metric("mae", "MAE", "minimize", _NOT_NEGATIVE),
+    Metric("mse", "MSE", "minimize", _NOT_NEGATIVE),
+    Metric("rmse", "RMSE", "minimize", _NOT_NEGATIVE),
     Metric("error", "error", "minimize"),
     Metric("loss", "loss", "minimize"),
     Metric("log_loss", "log loss", "minimize", _NOT_NEGATIVE),

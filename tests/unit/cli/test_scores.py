@@ -305,3 +305,17 @@ def test_runs_are_compared(tmp_path):
     for other, message in ((first, "given twice"), (tmp_path, "has no result.json")):
         with pytest.raises(InputError, match=message):
             compare_runs([first, other])
+
+
+def test_an_interval_stays_within_the_possible_values_of_its_metric(tmp_path):
+    errors = dict.fromkeys(("mae", "mse", "rmse"), (0.1, 0.2, 9.0))
+    shares = dict.fromkeys(("auc", "iou", "sensitivity", "specificity", "ppv", "npv", "f1"), (0.1, 0.5, 0.9))
+    per_cent = {"dice": (10, 50, 90), "accuracy": (0.1, 0.2, 2.4)}
+    report = per_case(**errors, **shares, **per_cent, loss=(0.1, 0.2, 9.0))
+
+    (split,) = scoreboard(ended(tmp_path, {}, {"north": report}))
+
+    found = {name: split.get("north", name) for name in errors | shares | per_cent}
+    assert {name: score.low for name, score in found.items()} == dict.fromkeys(found, 0)
+    assert {name for name, score in found.items() if score.high <= 1} == shares.keys()
+    assert split.get("north", "loss").low < 0

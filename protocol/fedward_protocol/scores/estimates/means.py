@@ -89,8 +89,7 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
     mean = moments.mean
     if count < FEWEST_PATIENTS:
         return Estimate(mean)
-    if not limits[0] <= mean <= limits[1]:  # such as Dice in per cent
-        limits = UNLIMITED
+    limits = _applicable(limits, moments)
     if limits == (0.0, 1.0) and moments.sum == moments.squares:
         return wilson_interval(mean, count)
     mean_square = moments.squares / count
@@ -103,6 +102,16 @@ def mean_interval(moments: Moments, limits: tuple[float, float] = UNLIMITED) -> 
     low = mean - error * max(quantile, _hall(quantile, skewness))
     high = mean + error * max(quantile, _hall(quantile, -skewness))
     return Estimate(mean, max(low, limits[0]), min(high, limits[1]))
+
+
+def _applicable(limits: tuple[float, float], moments: Moments) -> tuple[float, float]:
+    """Drop the limits that the scores exceed, as a Dice in per cent exceeds the upper one."""
+    lowest, highest = limits
+    if moments.mean < lowest:
+        return UNLIMITED
+    # No share is smaller than its square.
+    is_no_share = limits == (0.0, 1.0) and moments.squares > moments.sum * (1 + 1e-6)
+    return (lowest, math.inf) if moments.mean > highest or is_no_share else limits
 
 
 def _skewness(moments: Moments, variance: float) -> float:
