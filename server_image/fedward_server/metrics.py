@@ -62,6 +62,7 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
         ("metric",),
     ),
     "site_connected": ("1 while the site attends, 0 while it does not", _SITE),
+    "site_external": ("1 for a site that only tests, and does not count towards the quorum; otherwise absent", _SITE),
     "site_state": ("1 for the state that the site is in; the others are absent", ("site", "state")),
     "site_last_seen_timestamp_seconds": (
         "Time of the site's last message to this process, by the hub's clock; absent before the first",
@@ -168,6 +169,8 @@ def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:
 
 def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
     site = state.sites[name]
+    if state.plan.is_external(name):
+        yield "site_external", (name,), 1
     if site.cases is not None:
         yield "site_samples", (name,), site.cases.training
         yield "site_skipped_cases", (name,), site.cases.skipped

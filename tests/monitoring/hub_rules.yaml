@@ -30,11 +30,13 @@ tests:
   - {series: 'fedward_aggregator_site_connected{job_name="c",site="north"}', values: 1x60}
   - {series: 'fedward_aggregator_site_connected{job_name="c",site="east"}', values: 0x9 1x50}
   - {series: 'fedward_aggregator_site_connected{job_name="c",site="west"}', values: 0x60}
-  # Job d loses its quorum, job e has just started.
+  # Job d loses its quorum, to which the external site west does not count. Job e has just started.
   - {series: 'fedward_aggregator_state{job_name="d",state="Training"}', values: 1x60}
   - {series: 'fedward_aggregator_quorum{job_name="d"}', values: 2x60}
   - {series: 'fedward_aggregator_site_connected{job_name="d",site="north"}', values: 1x9 0x50}
   - {series: 'fedward_aggregator_site_connected{job_name="d",site="south"}', values: 1x60}
+  - {series: 'fedward_aggregator_site_connected{job_name="d",site="west"}', values: 1x60}
+  - {series: 'fedward_aggregator_site_external{job_name="d",site="west"}', values: 1x60}
   - {series: 'fedward_aggregator_state{job_name="e",state="Waiting"}', values: 1x60}
   - {series: 'fedward_aggregator_quorum{job_name="e"}', values: 2x60}
   - {series: 'fedward_aggregator_site_connected{job_name="e",site="north"}', values: 0x60}

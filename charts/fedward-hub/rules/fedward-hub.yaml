@@ -45,7 +45,7 @@ groups:
 
   - alert: FedwardQuorumAtRisk
     expr: |-
-      sum by (job_namespace, job_name) (fedward_aggregator_site_connected)
+      sum by (job_namespace, job_name) (fedward_aggregator_site_connected unless fedward_aggregator_site_external)
         < on (job_namespace, job_name) max by (job_namespace, job_name) (fedward_aggregator_quorum)
         and on (job_namespace, job_name) fedward_aggregator_state{state="Training"} == 1
         unless on (job_namespace, job_name) fedward_operator_job_state{state=~"WaitingForAdmission|WaitingForTurn"} == 1
@@ -53,7 +53,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} has fewer connected sites than its quorum'
-      description: The number of connected sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones unless it sets waitForRepair.
+      description: The number of connected training sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones unless it sets waitForRepair.
       runbook_url: docs/alerts.md#fedwardquorumatrisk
 
   - alert: FedwardRoundStuck

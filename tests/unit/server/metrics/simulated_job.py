@@ -13,16 +13,17 @@ from fedward_server.state import apply, replay
 OWNER = {"job_namespace": "research", "job_name": "job"}
 
 
-def plan_of(sites, rounds=3, metric="dice"):
+def plan_of(sites, rounds=3, metric="dice", external=()):
+    evaluation = Evaluation(metric=metric, external_sites=external or None)
     planned = Rounds(count=rounds, quorum=1, deadline_s=100, grace_s=10)
-    return PLAN.model_copy(update={"sites": sites, "rounds": planned, "evaluation": Evaluation(metric=metric)})
+    return PLAN.model_copy(update={"sites": sites, "rounds": planned, "evaluation": evaluation})
 
 
 class SimulatedJob:
     """Record events as the aggregator's job does; each takes a second, training a minute."""
 
-    def __init__(self, sites=("east", "north"), rounds=3, metric="dice"):
-        self.plan, self.now, self.history = plan_of(sites, rounds, metric), 1_000.0, []
+    def __init__(self, sites=("east", "north"), rounds=3, metric="dice", external=()):
+        self.plan, self.now, self.history = plan_of(sites, rounds, metric, external), 1_000.0, []
         self.restart()
         self.record(events.AttemptStarted, attempt=1, plan=self.plan.digest())
         self.record(events.ModelMade, model=self.model(0), seconds=0, shares={})

@@ -31,6 +31,12 @@ def test_a_site_that_missed_a_round_lags_and_has_no_share():
     assert (job.sample("site_round_lag", site="east"), job.sample("site_weight", site="east")) == (0, 1)
 
 
+def test_only_a_site_that_does_not_count_towards_the_quorum_is_marked_as_external():
+    job = SimulatedJob(external=("east",))
+    assert job.sample("site_external", site="east") == 1
+    assert job.sample("site_external", site="north") is None
+
+
 def test_a_sites_stages_are_those_of_its_last_counted_round():
     job = SimulatedJob().start()
     job.submit("east", train_seconds=30.0, release=release(filter_seconds=3.0))
