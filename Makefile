@@ -9,6 +9,10 @@ SKIPPED := .pytest_cache/skipped
 QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
+# Collecting all tests imports torch and much else, in each worker.
+marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
+# Tests start thousands of interpreters, and each would compile Fedward again.
+unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
 .PHONY: help setup demo check test static lint types imports unit process cluster extended kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
@@ -67,11 +71,11 @@ unit: setup
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e and not extended'
 # Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
 process: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m 'process and not extended'
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m 'process and not extended' $(call marked,process)
 cluster: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster tests/cluster
 extended: setup ## federations of mixed releases, their stored runs, and simulations of the coverage of intervals
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -n 2 -m extended
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -n 2 -m extended $(call marked,extended)
 kueue: setup    ## test trainers behind a real Kueue, which is built first (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
@@ -90,9 +94,9 @@ nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/prepare_nodes.sh
 	@scripts/prepare_monitoring.sh
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m 'e2e and not thorough'
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m 'e2e and not thorough' tests/e2e
 e2e-all: setup  ## the same, and everything that can go wrong in it
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e
+	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
 tutorial: setup ## run the commands of docs/tutorial-cluster.md on such a cluster
