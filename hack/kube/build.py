@@ -40,6 +40,22 @@ MONITORING = "monitoring-crds"
 _PROMETHEUS_OPERATOR = "github.com/prometheus-operator/prometheus-operator@v0.82.2"
 _TAGS = {"prometheus": "remove_all_sd,enable_kubernetes_sd", "k3s": "ctrd,netcgo,osusergo,providerless,seccomp"}
 """Go's build tags. Prometheus' other service discoveries need a library for each cloud."""
+_COREDNS = """\
+package main
+
+import (
+    "github.com/coredns/coredns/coremain"
+    _ "github.com/coredns/coredns/plugin/cache"
+    _ "github.com/coredns/coredns/plugin/errors"
+    _ "github.com/coredns/coredns/plugin/health"
+    _ "github.com/coredns/coredns/plugin/hosts"
+    _ "github.com/coredns/coredns/plugin/kubernetes"
+    _ "github.com/coredns/coredns/plugin/ready"
+)
+
+func main() { coremain.Run() }
+"""
+"""CoreDNS with only the plugins of the Corefile in `essentials.py`, for the same reason."""
 _ENVIRONMENT = {**os.environ, "CGO_ENABLED": "0"}
 
 NEEDED = (
@@ -129,8 +145,12 @@ def _build(module: Path, target: Path) -> None:
         environment = _ENVIRONMENT | {"CGO_ENABLED": "1"}  # for SQLite
     else:
         _go(module, "get", f"{library}@{version}")
+    main = f"{library}{package}"
+    if target.name == "coredns":
+        (module / "main.go").write_text(_COREDNS)
+        main = "."
     partial, chosen = target.with_suffix(".partial"), ("-mod=mod", "-tags", _TAGS.get(target.name, ""))
-    total = len(_go(module, "list", "-deps", *chosen, f"{library}{package}", environment=environment).split())
+    total = len(_go(module, "list", "-deps", *chosen, main, environment=environment).split())
     started, done = time.monotonic(), 0
     command = [
         "go",
@@ -141,7 +161,7 @@ def _build(module: Path, target: Path) -> None:
         f"-ldflags={flags}",
         "-o",
         str(partial),
-        f"{library}{package}",
+        main,
     ]
     with subprocess.Popen(command, cwd=module, env=environment, stderr=subprocess.PIPE, text=True) as building:
         for line in building.stderr or ():
