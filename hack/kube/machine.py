@@ -107,8 +107,6 @@ class Machine:
             "containerRuntimeEndpoint": f"unix://{self.runtime.socket}",
             "cgroupDriver": "cgroupfs",
             "cgroupRoot": f"/{self.name}",
-            # The trainers' limits are low so that all fit one node. Enforced, they would leave cores idle.
-            "cpuCFSQuota": False,
             "failCgroupV1": False,
             "failSwapOn": False,
             "clusterDNS": [self._dns],
