@@ -146,6 +146,8 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
         yield "sites", (each,), states.count(each)
     for name, current in zip(plan.sites, states, strict=True):
         yield "site_state", (name, current), 1
+        if plan.is_external(name):
+            yield "site_external", (name,), 1
         yield from _connection_samples(name, job.connections.of(name))
         yield from _site_samples(name, state)
 
@@ -169,8 +171,6 @@ def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:
 
 def _site_samples(name: str, state: JobState) -> Iterator[Sample]:
     site = state.sites[name]
-    if state.plan.is_external(name):
-        yield "site_external", (name,), 1
     if site.cases is not None:
         yield "site_samples", (name,), site.cases.training
         yield "site_skipped_cases", (name,), site.cases.skipped
