@@ -1,5 +1,7 @@
 """Scoring a model again on the same patients gives the same numbers, also where their data suggest other settings."""
 
+import os
+
 import numpy as np
 import pytest
 from PIL import Image
@@ -10,6 +12,18 @@ from tests.unit.imaging.classification.factories import published_backbone, writ
 from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
+
+
+@pytest.fixture(autouse=True)
+def one_core():
+    """A single site would get more threads than each of two, with which some CPUs round differently."""
+    if not hasattr(os, "sched_setaffinity"):
+        yield
+        return
+    allowed = os.sched_getaffinity(0)
+    os.sched_setaffinity(0, {min(allowed)})
+    yield
+    os.sched_setaffinity(0, allowed)
 
 
 def score_again(weights, site, out):
