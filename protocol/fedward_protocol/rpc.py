@@ -197,7 +197,10 @@ async def abort(
 
 
 def from_rpc_error(error: grpc.aio.AioRpcError) -> RefusedError | None:
-    """Return the refusal that ended a call, or None when the call failed in another way (connection, deadline)."""
+    """Return the refusal that ended a call, or None when the call failed in another way (connection, deadline).
+
+    A streaming client must retry on None: `grpc.aio` may replace a refusal that arrives during a write with INTERNAL.
+    """
     for key, value in error.trailing_metadata() or ():
         if key == REASON_KEY:
             code = value if isinstance(value, str) else value.decode("ascii", "replace")

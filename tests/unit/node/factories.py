@@ -13,6 +13,7 @@ import grpc
 import numpy as np
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from tests.unit.channels import secure_channel
 
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.service import Gateway
@@ -281,7 +282,7 @@ class Site:
     def channel(self):
         options = (*rpc.CHANNEL_OPTIONS, ("grpc.ssl_target_name_override", gateway_name(SITE, FEDERATION)))
         credentials = rpc.channel_credentials(self.authority.ca_pem)
-        channel = grpc.aio.secure_channel(f"127.0.0.1:{self.port}", credentials, options=options)
+        channel = secure_channel(f"127.0.0.1:{self.port}", credentials, options=options)
         self.channels.append(channel)
         return channel
 
@@ -315,16 +316,6 @@ async def refusal_of(call):
     """Return why a call is refused."""
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await call
-    return rpc.from_rpc_error(caught.value).reason
-
-
-async def submit_until_it_fails(site, update):
-    for _ in range(20):
-        with pytest.raises(grpc.aio.AioRpcError) as caught:
-            await site.submit(update)
-        # gRPC forgets what ended a call if that arrives while a message is being written; trainers then retry too.
-        if caught.value.code() is not grpc.StatusCode.INTERNAL:
-            break
     return rpc.from_rpc_error(caught.value).reason
 
 

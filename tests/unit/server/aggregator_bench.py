@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import grpc
 import numpy as np
+from tests.unit.channels import secure_channel
 
 from fedward_protocol import rpc
 from fedward_protocol.pki import Authority, CertificateFolder, Identity, aggregator_name
@@ -161,7 +162,7 @@ class Bench:
         credentials = self.authority.issue(identity, [], self.now, DAY)
         trust = rpc.channel_credentials(credentials)
         options = (*options, ("grpc.ssl_target_name_override", NAME))
-        return grpc.aio.secure_channel(f"127.0.0.1:{self.port}", trust, options=options)
+        return secure_channel(f"127.0.0.1:{self.port}", trust, options=options)
 
 
 class SiteClient:

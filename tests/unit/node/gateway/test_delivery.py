@@ -171,3 +171,11 @@ async def test_a_trainer_adds_only_the_files_that_job_and_policy_allow(site):
     for table in (b"first", b"second"):
         await hand_over(site, "cases.csv", table, keep_case_scores=True)
     assert files(site)["cases.csv"] == b"first"
+
+
+async def test_a_refusal_reaches_a_client_that_is_still_writing(site):
+    parts = [pb.OwnFilePart(name="scores.json", file=reference(WEIGHTS))]
+    parts += [pb.OwnFilePart(chunk=pb.Chunk(data=bytes(MIB)))] * 30
+    stub = site.stub()
+    for _ in range(20):  # a plain `grpc.aio` channel loses the reason only in some calls
+        assert await refusal_of(stub.KeepFile(iter(parts), metadata=site.metadata())) is Reason.MODEL_UNKNOWN

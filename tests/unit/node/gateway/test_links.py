@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from hack.link import Link
-from tests.unit.node.factories import MIB, submit_until_it_fails
+from tests.unit.node.factories import MIB, refusal_of
 
 from fedward_node.gateway.bandwidth import Limiter
 from fedward_node.sending import file_chunks, send_update, submitter
@@ -45,7 +45,7 @@ async def interrupted(connected_site, hub, make_update):
     """An update of which the hub has two chunks."""
     hub.fails_after = 2
     update = make_update()
-    await submit_until_it_fails(connected_site, update)
+    await refusal_of(connected_site.submit(update))
     return update
 
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import grpc
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from tests.unit.node.factories import DAY, refusal_of, submit_until_it_fails
+from tests.unit.node.factories import DAY, refusal_of
 
 from fedward_node.gateway.relay import KEPT_AFTER_EXPIRY
 from fedward_protocol import job_token
@@ -27,7 +27,7 @@ async def refusal(site, metadata, hello=None):
     """Open a stream, with or without a hello, and return why it is refused."""
     over = asyncio.Event()
 
-    async def messages():  # a message or an end that meets the refusal makes gRPC's client forget the reason
+    async def messages():
         if hello is not None:
             yield hello
         await over.wait()
@@ -108,7 +108,7 @@ async def test_models_and_updates_need_a_token_of_their_job(connected_site, hub,
 
 
 async def test_a_plan_is_required_and_kept_across_restarts(site, make_update):
-    assert await submit_until_it_fails(site, make_update()) is Reason.PLAN_UNKNOWN
+    assert await refusal_of(site.submit(make_update())) is Reason.PLAN_UNKNOWN
     (await site.connect()).cancel()
     await site.restart()
     assert (await site.submit(make_update())).WhichOneof("body") == "receipt"

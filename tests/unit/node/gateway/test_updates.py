@@ -8,7 +8,7 @@ from pathlib import Path
 import grpc
 import numpy as np
 import pytest
-from tests.unit.node.factories import submit_until_it_fails
+from tests.unit.node.factories import refusal_of
 
 from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.job_token import Budget, PatientBudget
@@ -104,7 +104,7 @@ async def test_a_repeated_update_has_the_same_noise_and_is_charged_once(
 ):
     site = await make_private()
     hub.receipts_lost = 1
-    assert await submit_until_it_fails(site, make_update()) is Reason.HUB_UNREACHABLE
+    assert await refusal_of(site.submit(make_update())) is Reason.HUB_UNREACHABLE
     for path in releases(tmp_path):
         change(path)
     await site.restart()
@@ -125,7 +125,7 @@ async def test_two_calls_with_the_same_update_release_it_once(filtering, hub, ma
 async def test_an_interrupted_upload_to_the_hub_is_resumed(connected_site, hub, make_update):
     hub.fails_after = 2
     update = make_update()
-    assert await submit_until_it_fails(connected_site, update) is Reason.HUB_UNREACHABLE
+    assert await refusal_of(connected_site.submit(update)) is Reason.HUB_UNREACHABLE
     await connected_site.restart()
     assert (await connected_site.submit(update)).WhichOneof("body") == "receipt"
     assert hub.offsets[-1] > hub.offsets[0] == 0
@@ -333,7 +333,7 @@ async def test_a_trainer_that_disconnects_during_an_upload_starts_again(connecte
 async def test_stored_updates_are_deleted_after_the_round_and_the_job(filtering_site, hub, make_update, tmp_path):
     call = await filtering_site.connect()
     hub.receipts_lost = 1
-    await submit_until_it_fails(filtering_site, make_update(1, round_number=1))
+    await refusal_of(filtering_site.submit(make_update(1, round_number=1)))
     await filtering_site.submit(make_update(2, round_number=2))
     assert {path.name.split("-")[1] for path in releases(tmp_path)} == {"2"}
     hub.send(pb.HubMessage(finish=pb.Finish()))
