@@ -213,7 +213,7 @@ def _choose_fine_tuning(
 
     name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
     draft.choose("training.optimizer.lr", 1e-3 if name == "SGD" else 5e-5, "small steps preserve the pretraining")
-    draft.choose("training.optimizer.weightDecay", 0.05 if name == "AdamW" else 3e-5, f"usual for {name}")
+    draft.choose("training.optimizer.weightDecay", 0.05 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     draft.choose("training.optimizer.schedule", "cosine", "small last steps let the sites' models converge")
     draft.choose("training.warmupSteps", 3, "the optimiser starts each round without history")
     if draft.get("training.amp") is not False:

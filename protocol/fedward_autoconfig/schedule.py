@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
@@ -16,8 +16,10 @@ from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
-_MOBILENET_WORK = 1.6e12
+_MOBILENET_WORK = 1e12
 """Its steps are so cheap that it learns as much from this."""
+_MOBILENET_ROUND_STEPS = 12
+"""Longer rounds would leave too few of them for momentum at the server."""
 _WHOLE_SCAN_WORK = 2.1e12
 """Enough for a 3D network that sees most of a scan in each crop."""
 _FULL_STEPS = 250_000
@@ -73,6 +75,9 @@ _RECIPES = {
 def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
     recipe = _RECIPES[draft.effort]
+    is_mobilenet = draft.get("model.network.name") == MOBILENET_UNET
+    if draft.is_quick and is_mobilenet:
+        recipe = replace(recipe, round_steps=_MOBILENET_ROUND_STEPS)
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
 
@@ -82,8 +87,8 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 
     _choose_optimizer(draft, recipe)
-    # Neither speed nor accuracy of a MobileNet has been measured in bfloat16.
-    if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
+    # A MobileNet was slower in bfloat16.
+    if draft.is_quick and draft.get("training.amp") is not False and not is_mobilenet:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
@@ -147,6 +152,8 @@ def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], 
 
 
 def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
+    if _starts_from_mobilenet(draft) and not draft.has_noise:
+        draft.choose("training.optimizer.name", "Muon", "this network then needs fewer steps than with AdamW")
     name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
     if name == "SGD":
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
@@ -154,7 +161,7 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", 2e-4, "transformers need small steps")
     elif draft.get("model.network.args.linear"):
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
-    elif draft.get("model.initial") is None and draft.get("model.network.pretrained") == MOBILENET_V3.name:
+    elif _starts_from_mobilenet(draft):
         draft.choose("training.optimizer.lr", 2e-3, "larger steps erase what the encoder has learnt")
     elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
@@ -163,8 +170,12 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
         draft.choose("training.optimizer.lr", min(narrowing * recipe.learning_rate, _MOST_RATE), reason)
     else:
         draft.choose("training.optimizer.lr", recipe.learning_rate, f"for a U-Net at {draft.effort} effort")
-    draft.choose("training.optimizer.weightDecay", 0.01 if name == "AdamW" else 3e-5, f"usual for {name}")
+    draft.choose("training.optimizer.weightDecay", 0.01 if name in ("AdamW", "Muon") else 3e-5, f"usual for {name}")
     draft.choose("training.optimizer.schedule", recipe.decay, "small last steps let the sites' models converge")
+
+
+def _starts_from_mobilenet(draft: Draft) -> bool:
+    return draft.get("model.initial") is None and draft.get("model.network.pretrained") == MOBILENET_V3.name
 
 
 def _narrowing(draft: Draft) -> float:

@@ -110,4 +110,4 @@ def _optimizer(network: Network, training: Training, learning_rate: float) -> to
     pretrained = trained_parameters(network.backbone)
     new = [each for name, each in network.named_parameters() if each.requires_grad and not name.startswith("backbone.")]
     groups: list[dict[str, Any]] = [{"params": pretrained}, {"params": new, "lr": _NEW_LAYERS_RATE * learning_rate}]
-    return build_optimizer(groups, training, learning_rate)
+    return build_optimizer(network, groups, training, learning_rate)

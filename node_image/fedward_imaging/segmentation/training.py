@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Protocol
+from typing import Any, Protocol
 
 import torch
 from monai.networks.nets import DynUNet
@@ -20,6 +20,7 @@ from fedward_imaging.segmentation.augmentation import Crop
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.loading import load_batches, worker_count
 from fedward_imaging.segmentation.losses import supervised_loss
+from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.networks import supervised_logits
 from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, volume_patch
@@ -33,6 +34,8 @@ SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
 """As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
+_DECODER_RATE = 2
+"""Times the learning rate, in a MobileNetUNet: only its encoder has pretrained weights to preserve."""
 
 
 class PrivateGradients(Protocol):
@@ -191,4 +194,12 @@ def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
 def _optimizer(network: torch.nn.Module, training: Training, learning_rate: float) -> torch.optim.Optimizer:
     # It has so many parameters for its arithmetic that the default would slow each step.
     is_fused = isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu"
-    return build_optimizer([{"params": trained_parameters(network)}], training, learning_rate, is_fused=is_fused)
+    groups: list[dict[str, Any]] = [{"params": trained_parameters(network)}]
+    if isinstance(network, MobileNetUNet):
+        encoder = set(network.encoder.parameters())
+        decoder = [each for each in trained_parameters(network) if each not in encoder]
+        groups = [
+            {"params": trained_parameters(network.encoder)},
+            {"params": decoder, "lr": _DECODER_RATE * learning_rate},
+        ]
+    return build_optimizer(network, groups, training, learning_rate, is_fused=is_fused)

@@ -11,6 +11,7 @@ import torch
 
 from fedward_imaging.training.device import cpu_has_bfloat16, half_precision, mixed_precision
 from fedward_imaging.training.layers import trained_parameters
+from fedward_imaging.training.muon import Muon, hidden_kernels
 from fedward_protocol.plan import Training
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -59,12 +60,18 @@ class Precision:
 
 
 def build_optimizer(
-    groups: Sequence[dict[str, Any]], training: Training, learning_rate: float, *, is_fused: bool = False
+    network: torch.nn.Module,
+    groups: Sequence[dict[str, Any]],
+    training: Training,
+    learning_rate: float,
+    *,
+    is_fused: bool = False,
 ) -> torch.optim.Optimizer:
     """Return an optimiser without history: local momentum is reset each round (Li et al., 2019).
 
     Args:
-        groups: of parameters, as torch takes them.
+        network: to train.
+        groups: of its parameters, as torch takes them.
         training: names the optimiser.
         learning_rate: of the groups that have none of their own.
         is_fused: whether to use torch's fused implementation.
@@ -74,6 +81,8 @@ def build_optimizer(
         options |= {"momentum": 0.9, "nesterov": True}
     if is_fused:
         options["fused"] = True
+    if training.optimizer.name == "Muon":
+        return Muon(groups, hidden_kernels(network), **options)
     optimizer: torch.optim.Optimizer = getattr(torch.optim, training.optimizer.name)(groups, **options)
     return optimizer
 

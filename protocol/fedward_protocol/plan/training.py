@@ -16,9 +16,12 @@ from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 
 class Optimizer(Frozen):
-    """A class of torch.optim by name, with its learning rate."""
+    """An optimiser by name, with its learning rate."""
 
-    name: Annotated[Literal["Adam", "AdamW", "SGD"], Field(description="Class of torch.optim")] = "Adam"
+    name: Annotated[
+        Literal["Adam", "AdamW", "SGD", "Muon"],
+        Field(description="Class of torch.optim, or Muon for hidden convolutions with AdamW for the other layers"),
+    ] = "Adam"
     lr: Annotated[float, Field(gt=0, le=10, description="Learning rate")] = 1e-4
     weight_decay: Annotated[float, Field(ge=0, le=1, description="Weight decay")] = 0.0
     schedule: Annotated[

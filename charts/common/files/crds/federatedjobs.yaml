@@ -434,11 +434,13 @@ spec:
                     properties:
                       name:
                         type: string
-                        description: 'Class of torch.optim. Default: "Adam"'
+                        description: 'Class of torch.optim, or Muon for hidden convolutions with AdamW for the other layers.
+                          Default: "Adam"'
                         enum:
                         - Adam
                         - AdamW
                         - SGD
+                        - Muon
                       lr:
                         type: number
                         description: 'Learning rate. Default: 0.0001'
