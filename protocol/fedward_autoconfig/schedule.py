@@ -16,10 +16,14 @@ from fedward_protocol.tasks import SEGMENTATION
 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
-_MOBILENET_WORK = 1e12
+_MOBILENET_WORK = 1.6e12
 """Its steps are so cheap that it learns as much from this."""
-_MOBILENET_ROUND_STEPS = 12
-"""Longer rounds would leave too few of them for momentum at the server."""
+_MUON_WORK = 1e12
+"""With Muon, a pretrained MobileNet learns as much from this."""
+_MUON_ROUND_STEPS = 12
+"""Rounds are shorter in the same proportion."""
+_SHORTEST_ROUND = 5
+"""Steps of a site, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
 """Enough for a 3D network that sees most of a scan in each crop."""
 _FULL_STEPS = 250_000
@@ -54,6 +58,7 @@ class _Recipe:
         rounds: their number, if that leaves `round_steps` for each.
         round_steps: fewest steps of the largest site in a round.
         work_per_second: of a slow machine, for the deadline.
+        longest_round: most steps of all sites in a round, so that enough rounds are left for momentum at the server.
     """
 
     learning_rate: float
@@ -62,6 +67,7 @@ class _Recipe:
     rounds: int
     round_steps: int
     work_per_second: float
+    longest_round: float = math.inf
 
 
 _RECIPES = {
@@ -75,9 +81,9 @@ _RECIPES = {
 def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     """Choose optimiser, warm-up, epochs or steps, and the rounds' count, deadline and evaluations."""
     recipe = _RECIPES[draft.effort]
-    is_mobilenet = draft.get("model.network.name") == MOBILENET_UNET
-    if draft.is_quick and is_mobilenet:
-        recipe = replace(recipe, round_steps=_MOBILENET_ROUND_STEPS)
+    if draft.is_quick and _uses_muon(draft):
+        longest = _affordable_steps(draft, geometry) / _MOMENTUM_ROUNDS
+        recipe = replace(recipe, round_steps=_MUON_ROUND_STEPS, longest_round=longest)
     samples = draft.training_samples(pool.sites.values())
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
 
@@ -88,7 +94,7 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
 
     _choose_optimizer(draft, recipe)
     # A MobileNet was slower in bfloat16.
-    if draft.is_quick and draft.get("training.amp") is not False and not is_mobilenet:
+    if draft.is_quick and draft.get("training.amp") is not False and draft.get("model.network.name") != MOBILENET_UNET:
         draft.choose("training.cpuAmp", True, "about twice as fast on a CPU that has bfloat16 instructions")
     _choose_aggregation(draft, samples, steps, rounds)
     draft.choose("training.warmupSteps", min(10, min(steps) // 5), "the optimiser starts each round without history")
@@ -111,8 +117,7 @@ def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int
     epoch = samples / geometry.batch_size
     limits = [(recipe.passes * geometry.crops_per_scan * epoch, "more would add little with so few cases")]
     if draft.is_quick:
-        affordable = _quick_work(draft, geometry) / (geometry.batch_size * geometry.crop_work)
-        limits.append((affordable, "the budget of a short training on two CPU cores"))
+        limits.append((_affordable_steps(draft, geometry), "the budget of a short training on two CPU cores"))
     else:
         limits.append((_FULL_STEPS, "the length of nnU-Net's training"))
     if draft.is_private:
@@ -122,9 +127,13 @@ def _total_steps(draft: Draft, recipe: _Recipe, geometry: Geometry, samples: int
     return min(limits)
 
 
+def _affordable_steps(draft: Draft, geometry: Geometry) -> float:
+    return _quick_work(draft, geometry) / (geometry.batch_size * geometry.crop_work)
+
+
 def _quick_work(draft: Draft, geometry: Geometry) -> float:
     if draft.get("model.network.name") == MOBILENET_UNET:
-        return _MOBILENET_WORK
+        return _MUON_WORK if _uses_muon(draft) else _MOBILENET_WORK
     sees_whole_scans = len(geometry.patch) == 3 and not draft.has_slice_network and not geometry.shows_a_part
     return _WHOLE_SCAN_WORK if sees_whole_scans and not draft.has_noise else _QUICK_WORK
 
@@ -140,20 +149,22 @@ def _choose_round_length(draft: Draft, recipe: _Recipe, epoch_steps: list[int], 
         else:
             uses_epochs = draft.is_quick and epochs >= 1 / 3
             reason = "each site works in proportion to its cases, and the models are averaged often"
-        if uses_epochs:
+        most_epochs = int(min(recipe.longest_round / sum(epoch_steps), _MOST_EPOCHS))
+        if uses_epochs and most_epochs:
             fewest = math.ceil(recipe.round_steps / max(epoch_steps)) if not draft.is_private else 1
-            draft.choose("training.localEpochs", min(max(fewest, round(epochs)), _MOST_EPOCHS), reason)
+            draft.choose("training.localEpochs", min(max(fewest, round(epochs)), most_epochs), reason)
         else:
             site_steps = total_steps / len(epoch_steps)
-            fewest = min(recipe.round_steps, math.ceil(site_steps / 5))
+            most = max(_SHORTEST_ROUND, recipe.longest_round / len(epoch_steps))
+            fewest = int(min(recipe.round_steps, math.ceil(site_steps / 5), most))
             reason = "the same at every site, so that none waits and the models are averaged often"
             draft.choose("training.localSteps", max(fewest, round(site_steps / recipe.rounds)), reason)
     return [draft.get("training.localSteps") or draft.get("training.localEpochs") * steps for steps in epoch_steps]
 
 
 def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
-    if _starts_from_mobilenet(draft) and not draft.has_noise:
-        draft.choose("training.optimizer.name", "Muon", "this network then needs fewer steps than with AdamW")
+    if _uses_muon(draft):
+        draft.choose("training.optimizer.name", "Muon", "this network then learns more in a step than with AdamW")
     name = draft.choose("training.optimizer.name", "AdamW", "learns quickly, although it starts anew each round")
     if name == "SGD":
         draft.choose("training.optimizer.lr", 0.03, "SGD needs larger steps than Adam")
@@ -162,7 +173,8 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
     elif draft.get("model.network.args.linear"):
         draft.choose("training.optimizer.lr", 5e-3, "for a linear head on standardised features")
     elif _starts_from_mobilenet(draft):
-        draft.choose("training.optimizer.lr", 2e-3, "larger steps erase what the encoder has learnt")
+        reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
+        draft.choose("training.optimizer.lr", 2e-3, reason)
     elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
@@ -176,6 +188,12 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
 
 def _starts_from_mobilenet(draft: Draft) -> bool:
     return draft.get("model.initial") is None and draft.get("model.network.pretrained") == MOBILENET_V3.name
+
+
+def _uses_muon(draft: Draft) -> bool:
+    """Return whether the job is of the kind for which Muon was measured, and names no other optimiser."""
+    is_open = draft.get("training.optimizer.name") in (None, "Muon")
+    return is_open and _starts_from_mobilenet(draft) and not draft.has_noise
 
 
 def _narrowing(draft: Draft) -> float:

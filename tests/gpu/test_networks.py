@@ -63,7 +63,10 @@ def test_segmentation(name, device, has_computed, tmp_path):
 
     args, patch = SMALL[name]
     changes = EVERY_CHANGE | {"blur": 1}
-    small = models.organ_plan(patch=patch, batchSize=2, localSteps=2, spacing=[3, 3, 3], augmentation=changes)
+    optimizer = {"optimizer": {"name": "Muon", "lr": 2e-3}} if name == "MobileNetUNet" else {}
+    small = models.organ_plan(
+        patch=patch, batchSize=2, localSteps=2, spacing=[3, 3, 3], augmentation=changes, **optimizer
+    )
     plan = a_plan(model={"network": {"name": name, "args": args}}, data=small.data, training=small.training)
 
     assert train(plan, models.organ_dataset(tmp_path / "data"), tmp_path)["steps"] == 2

@@ -27,7 +27,7 @@ from fedward_imaging.segmentation.specification import has_slice_network, volume
 from fedward_imaging.training.checkpoint import Checkpoint
 from fedward_imaging.training.layers import fix_statistics, start_training, trained_parameters
 from fedward_imaging.training.stepping import Precision, Stepper, build_optimizer
-from fedward_protocol.plan import Plan, Training, generator, seed_of
+from fedward_protocol.plan import Plan, generator, seed_of
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 
 SAVE_EVERY_S = 10.0
@@ -35,7 +35,7 @@ SAVE_EVERY_S = 10.0
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
 """As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
 _DECODER_RATE = 2
-"""Times the learning rate, in a MobileNetUNet: only its encoder has pretrained weights to preserve."""
+"""Times the learning rate, in a MobileNetUNet of which only the encoder has weights to preserve."""
 
 
 class PrivateGradients(Protocol):
@@ -131,7 +131,7 @@ def _train(
     steps_per_epoch = math.ceil(len(cases) / size)
     total = task.steps or task.epochs * steps_per_epoch
     done = checkpoint.state.get("steps", 0)
-    optimizer = _optimizer(network, plan.training, task.learning_rate)
+    optimizer = _optimizer(network, plan, task.learning_rate)
     stepper = Stepper(network, optimizer, precision, plan.training, total - done)
     stepper.restore(checkpoint.state)
     loss_sum = checkpoint.state.get("loss", 0.0)
@@ -191,15 +191,16 @@ def _has_fixed_statistics(plan: Plan, task: fedward.Task) -> bool:
     return task.round - 1 >= _ROUNDS_WITH_OWN_STATISTICS[network.name] * task.rounds
 
 
-def _optimizer(network: torch.nn.Module, training: Training, learning_rate: float) -> torch.optim.Optimizer:
+def _optimizer(network: torch.nn.Module, plan: Plan, learning_rate: float) -> torch.optim.Optimizer:
     # It has so many parameters for its arithmetic that the default would slow each step.
     is_fused = isinstance(network, SliceNetwork) and next(network.parameters()).device.type == "cpu"
     groups: list[dict[str, Any]] = [{"params": trained_parameters(network)}]
-    if isinstance(network, MobileNetUNet):
+    has_new_decoder = plan.model.initial is None and plan.model.network and plan.model.network.pretrained
+    if isinstance(network, MobileNetUNet) and has_new_decoder:
         encoder = set(network.encoder.parameters())
         decoder = [each for each in trained_parameters(network) if each not in encoder]
         groups = [
             {"params": trained_parameters(network.encoder)},
             {"params": decoder, "lr": _DECODER_RATE * learning_rate},
         ]
-    return build_optimizer(network, groups, training, learning_rate, is_fused=is_fused)
+    return build_optimizer(network, groups, plan.training, learning_rate, is_fused=is_fused)

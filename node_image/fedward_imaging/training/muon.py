@@ -13,6 +13,8 @@ import torch
 from torch import nn
 from torch.optim.adamw import adamw
 
+from fedward_protocol.reasons import Reason, RefusedError
+
 _MOMENTUM = 0.9
 """Lower than usual, because the optimiser starts anew in each short round."""
 _STEP_SIZE = 0.4
@@ -24,9 +26,19 @@ _FEWEST_CHANNELS = 8
 
 
 def hidden_kernels(network: nn.Module) -> set[torch.Tensor]:
-    """Return the kernels that mix feature maps. Those with a bias are left out: they give logits or gates."""
+    """Return the kernels that mix feature maps. Those with a bias, such as heads and gates, are left out.
+
+    Raises:
+        RefusedError: NETWORK_INVALID if there are none.
+    """
     layers = (each for each in network.modules() if isinstance(each, nn.Conv2d | nn.Conv3d))
-    return {each.weight for each in layers if each.bias is None and each.weight.shape[1] >= _FEWEST_CHANNELS}
+    kernels: set[torch.Tensor] = {
+        each.weight for each in layers if each.bias is None and each.weight.shape[1] >= _FEWEST_CHANNELS
+    }
+    if not kernels:
+        detail = f"Muon needs convolutions with {_FEWEST_CHANNELS} inputs or more and no bias, and the network has none"
+        raise RefusedError(Reason.NETWORK_INVALID, f"{detail}; set training.optimizer.name to AdamW")
+    return kernels
 
 
 class Muon(torch.optim.Optimizer):

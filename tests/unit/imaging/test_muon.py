@@ -1,10 +1,13 @@
 """Muon, against torch's optimisers."""
 
 from copy import deepcopy
+from types import SimpleNamespace
 
 import pytest
+from tests.unit.imaging.segmentation.factories import a_plan, two_organs, write_dataset
 
-from fedward_protocol.plan import Optimizer, Training
+from fedward_protocol.plan import Model, Optimizer, Training
+from fedward_protocol.reasons import RefusedError
 
 pytestmark = pytest.mark.torch
 
@@ -90,3 +93,31 @@ def test_a_kernel_only_decays_with_a_gradient_of_zero_and_stays_without_one():
     network[1].weight.grad = torch.zeros_like(network[1].weight)
     muon_for(network).step()
     torch.testing.assert_close(network.state_dict(), wanted)
+
+
+def test_a_network_of_which_muon_would_train_nothing_is_refused():
+    with pytest.raises(RefusedError, match=r"set training\.optimizer\.name to AdamW"):
+        muon_for(a_network()[-1:])
+
+
+@pytest.mark.parametrize(("pretrained", "factor"), [("timm/mobilenetv3_large_100.ra_in1k", 2), (None, 1)])
+def test_the_decoder_on_a_pretrained_mobilenet_has_twice_the_rate(pretrained, factor, tmp_path):
+    from fedward_imaging.segmentation.cases import load_cases
+    from fedward_imaging.segmentation.networks import build_network
+    from fedward_imaging.segmentation.training import train
+    from fedward_imaging.training.checkpoint import Checkpoint
+
+    plan = a_plan(patch=[32, 32], optimizer={"name": "Muon"})
+    plan = plan.model_copy(update={"model": Model(network={"name": "MobileNetUNet", "pretrained": pretrained})})
+    cases = load_cases([write_dataset(tmp_path / "data", two_organs((32, 32, 1)))], plan, 1, tmp_path)
+    network = build_network(plan)
+    first = deepcopy(network)
+    task = SimpleNamespace(learning_rate=RATE, steps=1, seed=1, stopped=False, round=1, rounds=2)
+    task.progress = lambda *_, **__: None
+    task.proximal_term = lambda _: 0.0
+
+    train(network, cases.training, plan, task, Checkpoint(tmp_path / "absent", "key"))
+
+    # The first step of AdamW is as long as its rate.
+    assert (network.encoder.bn1.bias - first.encoder.bn1.bias).abs().max().item() == pytest.approx(RATE, rel=0.01)
+    assert (network.head.bias - first.head.bias).abs().max().item() == pytest.approx(factor * RATE, rel=0.01)

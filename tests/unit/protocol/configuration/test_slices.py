@@ -28,6 +28,28 @@ def quick(*sites, **given):
     return plan_for(*sites, effort="quick", **given)
 
 
+def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():
+    many = site((600, 400), labels=[lesion(thickness=90)], cases=200)
+    muon = quick(many, many)
+    adamw = quick(many, many, training={"optimizer": {"name": "AdamW"}})
+    assert muon.training.optimizer.name == "Muon"
+    epochs = [plan.rounds.count * plan.training.local_epochs for plan in (muon, adamw)]
+    assert epochs[0] / epochs[1] == pytest.approx(5 / 8, abs=0.05)
+    for other in (
+        quick(many, many, model={"network": {"name": "MobileNetUNet"}}),
+        quick(many, many, training={"differentialPrivacy": {"targetEpsilon": 8}}),
+        quick(site(), site()),
+    ):
+        assert other.training.optimizer.name == "AdamW"
+
+
+@pytest.mark.parametrize(("sites", "cases"), [(3, 400), (3, 500), (3, 5000), (6, 100), (8, 100), (10, 50), (20, 40)])
+def test_many_sites_or_cases_leave_enough_rounds_for_momentum_and_adaptation(sites, cases):
+    plan = quick(*[site((512, 512), labels=[lesion(thickness=90)], cases=cases)] * sites)
+    assert plan.aggregation.algorithm == "FedAvgM"
+    assert plan.training.adaptation_rounds
+
+
 def test_several_sites_adapt_a_slice_network_unless_the_job_is_short_or_private_or_declines():
     plan = quick(PICTURES, PICTURES)
     assert plan.training.adaptation_rounds == round(0.15 * plan.rounds.count) > 0
