@@ -45,8 +45,9 @@ def work(network, plan, cases, folder):
         models.organ_plan(differentialPrivacy={"noiseMultiplier": 2}),
         with_network("ResNetUNet", SLICES),
         with_network("MobileNetUNet", SLICES),
+        with_network("MobileNetUNet", models.organ_plan(patch=[32, 32, 1], batchSize=2, optimizer={"name": "Muon"})),
     ],
-    ids=["softmax", "sigmoid", "DP-SGD", "ResNet", "MobileNet"],
+    ids=["softmax", "sigmoid", "DP-SGD", "ResNet", "MobileNet", "Muon"],
 )
 def test_the_built_in_task_runs_on_another_device(plan, tmp_path):
     import torch
