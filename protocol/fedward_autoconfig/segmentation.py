@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_autoconfig.adaptation import choose_adaptation
 from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
 from fedward_autoconfig.channels import choose_channels
 from fedward_autoconfig.draft import Draft
@@ -40,7 +39,6 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)
-    choose_adaptation(draft, pool)
 
 
 def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:

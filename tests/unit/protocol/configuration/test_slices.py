@@ -44,24 +44,15 @@ def test_only_a_pretrained_mobilenet_gets_muon_and_with_it_fewer_steps():
 
 
 @pytest.mark.parametrize(("sites", "cases"), [(3, 400), (3, 500), (3, 5000), (6, 100), (8, 100), (10, 50), (20, 40)])
-def test_many_sites_or_cases_leave_enough_rounds_for_momentum_and_adaptation(sites, cases):
+def test_many_sites_or_cases_leave_enough_rounds_for_momentum(sites, cases):
     plan = quick(*[site((512, 512), labels=[lesion(thickness=90)], cases=cases)] * sites)
     assert plan.aggregation.algorithm == "FedAvgM"
-    assert plan.training.adaptation_rounds
 
 
-def test_several_sites_adapt_a_slice_network_unless_the_job_is_short_or_private_or_declines():
-    plan = quick(PICTURES, PICTURES)
-    assert plan.training.adaptation_rounds == round(0.15 * plan.rounds.count) > 0
+def test_sites_adapt_the_model_only_if_the_job_asks_for_it():
+    assert not quick(PICTURES, PICTURES).closing_sites
+    plan = quick(PICTURES, PICTURES, training={"adaptationRounds": 4})
     assert plan.closing_sites == plan.sites
-    for without in (
-        quick(PICTURES),
-        quick(site(), site()),
-        quick(PICTURES, PICTURES, rounds={"count": 5}),
-        quick(PICTURES, PICTURES, training={"adaptationRounds": 0}),
-        quick(PICTURES, PICTURES, training={"differentialPrivacy": {"targetEpsilon": 8}}),
-    ):
-        assert not without.closing_sites
 
 
 @pytest.mark.parametrize(
