@@ -191,9 +191,9 @@ def with_nnunet(folder: Path, spacing: tuple[float, ...]) -> Callable[[], object
         "configurations": {"3d_fullres": configuration},
     }
     manager = PlansManager(plans)
-    (folder / "nnunet").mkdir(exist_ok=True)
+    out = Path(tempfile.mkdtemp(prefix="nnunet-", dir=folder))  # nnU-Net cannot overwrite a case
     return lambda: DefaultPreprocessor(verbose=False).run_case_save(
-        str(folder / "nnunet/case0"),
+        str(out / "case0"),
         [str(folder / "imagesTr/case0_0000.nii.gz")],
         str(folder / "labelsTr/case0.nii.gz"),
         manager,
