@@ -26,9 +26,9 @@ _AT_ONCE = 70
 """MONAI's transforms, which resample in double precision."""
 _SCORING = 20
 """The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
-_READING_S = 35e-9
-_WRITING_S = 25e-9
-"""Rough guesses for each voxel of a compressed file and of the prepared scan, on one core."""
+_READING_S = 100e-9
+_WRITING_S = 70e-9
+"""For each voxel of a compressed file and of the prepared scan, on one slow core."""
 
 
 @dataclass(frozen=True, slots=True)
