@@ -23,7 +23,7 @@ _MUON_WORK = 1e12
 _MUON_ROUND_STEPS = 12
 """Rounds are shorter in the same proportion."""
 _SHORTEST_ROUND = 5
-"""Steps of a site, however many sites share the budget."""
+"""Fewest steps of a site in a round, however many sites share the budget."""
 _WHOLE_SCAN_WORK = 2.1e12
 """Enough for a 3D network that sees most of a scan in each crop."""
 _FULL_STEPS = 250_000

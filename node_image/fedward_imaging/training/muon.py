@@ -16,7 +16,7 @@ from torch.optim.adamw import adamw
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOMENTUM = 0.9
-"""Lower than usual, because the optimiser starts anew in each short round."""
+"""Lower than usual, because the optimiser is reset in each short round."""
 _STEP_SIZE = 0.4
 """Root mean square of a kernel's step at a learning rate of 1, so that AdamW's rates apply (Liu et al., 2025)."""
 _POLYNOMIAL = (3.4445, -4.7750, 2.0315)
