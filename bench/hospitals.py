@@ -31,7 +31,6 @@ from bench import Row
 from bench.accuracy import FEDWARD, cpu_seconds
 from bench.data_sets import DATA_SETS, Sites, hospitals_in, of_hospitals
 from bench.paper import SHARING, read_plan
-from fedward_cli.records import OWN_MODELS
 from fedward_imaging.datasets.dataset import case_patients, divide
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
@@ -89,22 +88,6 @@ def of_data_sets(source: Path, folder: Path, wanted: str, settings: Mapping[str,
             (folder / "table.md").write_text("\n".join(lines) + "\n", encoding="utf-8")
             yield Row(f"Dice: {name}", mean(result["dice"]))
             yield Row("its CPU time", result["seconds"] / 60, "min")
-            if own := scores_of_own_models(out, sites):
-                yield Row("Dice of each hospital's own model", mean(own))
-
-
-def scores_of_own_models(folder: Path, sites: Sites) -> Scores:
-    """Predict each hospital's test patients with its own model; nothing if it has not both of its own."""
-    tests = test_folders(sites)
-    models = folder / FEDERATED / OWN_MODELS
-    if not models.exists() or tests.keys() != sites.keys():
-        return {}
-    found = folder / "found" / OWN_MODELS
-    for site in sites:
-        if not (found / site).exists():
-            images = sorted((folder / "test-images").glob(f"{site}-*"))
-            cpu_seconds(*FEDWARD, "predict", models / site, *images, "--out", found / site)
-    return {site: score(site, test, found / site) for site, test in tests.items()}
 
 
 def of_arms(sites: Sites, folder: Path, wanted: str, settings: Mapping[str, Any]) -> Iterator[Row]:

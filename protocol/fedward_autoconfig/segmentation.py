@@ -51,10 +51,6 @@ def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
     if job.rounds and overlooked_heads(job.model, job.model.local):
         remedy = f"add {HEADS}.* and *.{TIED_HEAD}.*"
         yield "model.local", f"keeps the output layer, but those of deep supervision would leave the site; {remedy}"
-    if job.training.adaptation_rounds and job.model.local:
-        yield "training.adaptationRounds", "model.local gives each site its own model already; remove one of the two"
-    if job.training.adaptation_rounds and job.training.differential_privacy:
-        yield "training.adaptationRounds", "would give a second model that the job's ε does not cover; remove it"
     yield from _dropped_metric(job)
 
 

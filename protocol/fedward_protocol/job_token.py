@@ -111,7 +111,6 @@ class TokenSubject(Frozen):
     attempt: Attempt
     site: Name
     min_cases: int = Field(0, ge=0, exclude_if=lambda value: not value)
-    keep_models: int | None = Field(None, ge=0, exclude_if=lambda value: value is None)
 
 
 class JobToken(Frozen):

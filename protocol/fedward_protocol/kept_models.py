@@ -17,13 +17,11 @@ RECEIPT = "receipt.json"
 PLAN = "plan.json"
 MODEL = "model.safetensors"
 LOCAL = "local.safetensors"
-SITE_MODEL = "site-model.safetensors"
-"""The model as this site has adapted it, or with this site's values of `model.local`."""
 SCORES = "scores.json"
 CASES = "cases.csv"
 
-FILES = (PLAN, MODEL, LOCAL, SITE_MODEL, SCORES, CASES)
-"""The site's trainer adds the last four, which are not sent to the hub."""
+FILES = (PLAN, MODEL, LOCAL, SCORES, CASES)
+"""The site's trainer adds the last three, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 Probability = Annotated[float, Field(ge=0, le=1)]
@@ -49,7 +47,6 @@ class Receipt(_Stored):
     Attributes:
         model: as the hub announced it.
         needs_local: whether the model is whole only with the site's values of `model.local`.
-        adapts: whether the site may have adapted the model to its own patients.
         files: those that are complete, by name.
         problem: the reason why the model's file is not among them.
         thresholds: of a classifier, by the key of a class.
@@ -63,7 +60,6 @@ class Receipt(_Stored):
     received_at: AwareDatetime
     model: KeptFile
     needs_local: bool
-    adapts: bool = Field(False, exclude_if=lambda value: not value)
     files: dict[str, KeptFile]
     problem: Annotated[str, Field(pattern=r"^[A-Za-z]*$")] = ""
     thresholds: dict[str, Probability] = Field({}, exclude_if=lambda value: not value)

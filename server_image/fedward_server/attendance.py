@@ -172,8 +172,7 @@ def _tested(site: str, evaluation: pb.Evaluation, state: JobState, now: float) -
     if state.best is None or (evaluation.round, evaluation.model_digest) != (state.best.round, state.best.digest):
         raise RefusedError(Reason.WRONG_MODEL, "a test of another model than the delivered one")
     evaluation.DiscardUnknownFields()
-    # A site that only adapts the model reports that it is done.
-    stored = evaluation.SerializeToString(deterministic=True) if site in state.plan.test_sites else b""
+    stored = evaluation.SerializeToString(deterministic=True)
     return events.SiteTested(at=now, site=site, round=state.round, evaluation=stored)
 
 

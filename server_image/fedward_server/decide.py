@@ -213,7 +213,7 @@ def _decide_evaluation(state: JobState, away: Mapping[str, float], now: float) -
     rule = end_evaluation if rounds.count else close_round
     verdict = rule(_delivery(state, arrived, away), rounds, state.opened_at, now)
     missing = tuple(site for site in state.expected_sites if site not in arrived)
-    ending = events.ModelSelected if state.plan.closing_sites else events.JobCompleted
+    ending = events.ModelSelected if state.plan.test_sites else events.JobCompleted
     return _act_on(verdict, ending(at=now, missing=missing), state)
 
 
@@ -223,12 +223,10 @@ def _decide_test(state: JobState, away: Mapping[str, float], now: float) -> Reco
     allowed_s = plan.rounds.deadline_s + plan.rounds.grace_s
 
     def deadline(site: str) -> float:
-        further_rounds = 0
-        if plan.evaluation.train_alone and not plan.is_external(site):
-            further_rounds += plan.rounds.count + 2  # all rounds again, and two evaluations
-        if plan.adapts(site):
-            further_rounds += (plan.training.adaptation_rounds or 0) + 4  # three validations and a test
-        ends_at = state.opened_at + (1 + further_rounds) * allowed_s
+        if not plan.evaluation.train_alone or plan.is_external(site):
+            return state.opened_at + allowed_s
+        # Training alone takes all rounds again, and two more evaluations.
+        ends_at = state.opened_at + (plan.rounds.count + 3) * allowed_s
         return min(ends_at, max(away[site], state.opened_at) + allowed_s) if site in away else ends_at
 
     closes_at = max(map(deadline, set(state.untested_sites) - state.failed_sites.keys()), default=now)

@@ -350,7 +350,7 @@ class History:
                 self._digest = event.model.digest
             case events.SiteEvaluated():
                 yield _evaluation(event)
-            case events.SiteTested() if event.evaluation:
+            case events.SiteTested():
                 evaluation = pb.Evaluation.FromString(event.evaluation)
                 test = pb.SiteTest(site=event.site, evaluation=evaluation, round=event.round, received_at=event.at)
                 yield pb.Observation(site_test=test)

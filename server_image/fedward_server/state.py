@@ -153,11 +153,11 @@ class JobState:
 
     @property
     def untested_sites(self) -> tuple[str, ...]:
-        """The sites whose test or adaptation the job is waiting for."""
+        """The sites whose test the job is waiting for."""
         if self.tested is None or self.phase is not Phase.EVALUATING:
             return ()
         done = self.tested | self.dismissed_sites
-        return tuple(site for site in self.plan.closing_sites if site not in done)
+        return tuple(site for site in self.plan.test_sites if site not in done)
 
     def awaits_validation(self, site: str) -> bool:
         """Return whether the job is waiting for a site's validation of the last model."""

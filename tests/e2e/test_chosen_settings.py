@@ -117,7 +117,6 @@ def segment_pictures(federation, hospitals, folder):
     job = yaml.safe_load((ROOT / "examples/automatic.yaml").read_text())
     job["metadata"]["name"] = "outlines"
     job["spec"] |= short_training(hospitals, "photos")
-    job["spec"]["training"]["adaptationRounds"] = 1
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
     status = federation.wait_for_end("outlines")
 
@@ -127,7 +126,6 @@ def segment_pictures(federation, hospitals, folder):
     west = hospitals[-1]
     fedward = partial(federation.fedward, west.cluster)
     fedward("models", "get", "outlines", "-n", west.namespace, "--out", str(folder / "model"))
-    assert json.loads((folder / "model/receipt.json").read_text())["adapts"]
     lesion_pictures.check_prediction(fedward, folder / "model", folder)
 
 

@@ -50,12 +50,8 @@ def predict(
     require("node", "fedward predict")
     from fedward_cli.folders.trained_model import open_model
     from fedward_cli.prediction.options import Options
-    from fedward_protocol.kept_models import MODEL
 
     trained = open_model(model)
-    if trained.is_adapted:
-        delivered = trained.weights.with_name(MODEL)
-        typer.echo(f"using the model that is adapted to this site; for scans from elsewhere, name {delivered}")
     task = trained.plan.model.built_in_task
     assert task is not None
     options = Options(inputs, out, overwrite, rules, labels=label or (), labels_from=labels_from, rtstruct=rtstruct)

@@ -12,10 +12,12 @@ from pydantic import ValidationError
 from fedward_cli.errors import InputError
 from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.kept_models import CASES, FILES, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
-from fedward_protocol.kept_models import SITE_MODEL as SITE_MODEL
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.spreadsheets import requote
 from fedward_protocol.tensors import read_tensors, write_tensors
+
+SITE_MODEL = "site-model.safetensors"
+"""The delivered model with this site's values of `model.local`."""
 
 _AGAIN = "run `fedward models get` again"
 
@@ -65,10 +67,8 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
     return receipt
 
 
-def read_folder(folder: Path, *, as_delivered: bool = False) -> tuple[Plan, Path, dict[str, float]]:
+def read_folder(folder: Path) -> tuple[Plan, Path, dict[str, float]]:
     """Return the plan and the file with this site's whole model, both checked, and a classifier's thresholds.
-
-    That is the model which the site has adapted, if there is one and `as_delivered` is false.
 
     Raises:
         InputError: one of them is missing or was changed.
@@ -79,8 +79,7 @@ def read_folder(folder: Path, *, as_delivered: bool = False) -> tuple[Plan, Path
         raise InputError(f"{folder / RECEIPT}: is damaged, or from a newer Fedward; {_AGAIN}, or upgrade") from error
     if receipt.needs_local and LOCAL not in receipt.files:
         raise InputError(f"{folder}: is incomplete: the site has not kept its values of model.local; train again")
-    is_adapted = SITE_MODEL in receipt.files and not as_delivered
-    weights = SITE_MODEL if receipt.needs_local or is_adapted else MODEL
+    weights = SITE_MODEL if receipt.needs_local else MODEL
     for name in (PLAN, weights):
         if name not in receipt.files or not _matches(folder / name, receipt.files[name]):
             raise InputError(f"{folder / name}: is missing, or not the file that the site received; {_AGAIN}")

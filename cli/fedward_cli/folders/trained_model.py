@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.earlier_bundles import read_earlier_bundle
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
-from fedward_cli.records import OWN_MODELS, parse
+from fedward_cli.records import parse
 from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan
@@ -40,11 +40,6 @@ class TrainedModel:
     has_label_names: bool = True
     has_local_layers: bool = False
     thresholds: Mapping[str, float] = field(default_factory=dict)
-
-    @property
-    def is_adapted(self) -> bool:
-        """Whether the weights are those that one site has adapted to its own patients."""
-        return self.weights.name == SITE_MODEL and not self.plan.model.local
 
 
 class _Versioned(BaseModel):
@@ -109,12 +104,11 @@ def _described(weights: Path) -> EarlierModel | None:
 def _find(path: Path) -> TrainedModel:
     if not path.exists():
         raise InputError(f"{path}: there is no such folder; for a job on a cluster, run `fedward report JOB` first")
-    as_delivered = path.name == MODEL
     if path.name in (MODEL, SITE_MODEL):
         path = path.parent
     if (path / RECEIPT).exists():
-        plan, weights, thresholds = read_folder(path, as_delivered=as_delivered)
-        return TrainedModel(plan, weights, _run_around(path, plan), has_local_layers=True, thresholds=thresholds)
+        plan, weights, thresholds = read_folder(path)
+        return TrainedModel(plan, weights, has_local_layers=True, thresholds=thresholds)
     run = Folder(path)
     if not _has_plan(run):
         bundle = run.bundle if run.bundle.is_dir() else run.out
@@ -126,13 +120,6 @@ def _find(path: Path) -> TrainedModel:
     if task and task.needs_bundle and run.model.is_file():
         return _open_bundle(run.bundle)  # it has the thresholds, and the backbone of a linear head
     return TrainedModel(plan, run.model, run)
-
-
-def _run_around(copy: Path, plan: Plan) -> Folder | None:
-    """Return the local run that a site's own model lies in. It has the label values that the plan may lack."""
-    owner = copy.resolve().parent
-    run = Folder(owner.parent)
-    return run if owner.name == OWN_MODELS and _has_plan(run) and run.read_plan() == plan else None
 
 
 def _has_plan(run: Folder) -> bool:

@@ -19,7 +19,6 @@ from fedward_cli.records import (
     CONFIGURATION,
     EXAMPLES,
     METRICS,
-    OWN_MODELS,
     REPORT,
     RESULT,
     Problem,
@@ -41,7 +40,6 @@ _OUTDATED = (
     RESULT,
     REPORT,
     BASELINES,
-    OWN_MODELS,
     "model.safetensors",
     "bundle/models/model.*",
     "model-card.md",
@@ -137,7 +135,7 @@ def _archive(folder: Folder, plan: Plan) -> Path:
     for path in folder.out.iterdir():
         if path.is_file():
             shutil.copy2(path, draft.out)
-        elif path.name in ("bundle", "program", "tables", OWN_MODELS):
+        elif path.name in ("bundle", "program", "tables"):
             shutil.copytree(path, draft.out / path.name)
     archive.parent.mkdir(exist_ok=True)
     return draft.out.rename(archive)

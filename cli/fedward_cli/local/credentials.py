@@ -67,8 +67,8 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
             evaluation=policy.privacy.evaluation,
             exports=policy.export.metrics,
             bandwidth=policy.bandwidth,
-            # The run's folder has the model already, but neither the sites' local layers nor their adapted models.
-            keep_models=policy.keep_models if plan.model.local or plan.adapts(site) else policy.keep_models or 0,
+            # The run's folder has the model already, but not the sites' local layers.
+            keep_models=policy.keep_models if plan.model.local else policy.keep_models or 0,
             keep_case_scores=bool(policy.keep_case_scores),
             not_before=now - timedelta(minutes=5),
             expires=now + LIFETIME,

@@ -1,4 +1,4 @@
-"""What a run can add to its model: the sites' own models, baselines, and example slices for the report."""
+"""What a run can add to its model: baselines to compare it with, and example slices for the report."""
 
 from __future__ import annotations
 
@@ -8,14 +8,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.site_copy import write_folder
 from fedward_cli.jobs.machine import cores
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
-from fedward_cli.models.stores import FolderStore
-from fedward_cli.records import BASELINES, EXAMPLES, OWN_MODELS, BaselineRun, Baselines, parse, write_record
+from fedward_cli.records import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.tasks import commands_of
-from fedward_protocol.kept_models import MODEL
 from fedward_protocol.plan import Plan
 
 Train = Callable[..., Awaitable[bool]]
@@ -37,17 +34,6 @@ def trainer(
         return False
 
     return train
-
-
-def copy_own_models(folder: Folder, plan: Plan, say: Callable[[str], None]) -> None:
-    """Write the folder of `fedward models get` for each site that adapts the model."""
-    for site in filter(plan.adapts, plan.sites):
-        store = FolderStore(folder.gateway(site) / "models")
-        for receipt in store.listing().models:
-            if receipt.plan_digest == plan.digest().hex() and MODEL in receipt.files:
-                write_folder(store, receipt, folder.out / OWN_MODELS / site)
-        if not (folder.out / OWN_MODELS / site).exists():
-            say(f"warning: {site} has kept no own model; see {folder.log(f'trainer-{site}')} and its gateway's log")
 
 
 async def train_baselines(folder: Folder, sites: Mapping[str, Path], train: Train, say: Callable[[str], None]) -> None:

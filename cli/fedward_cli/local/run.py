@@ -233,8 +233,6 @@ class _Run:
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
             chosen = f"{plan.model.network.name}, {commands.settings(plan)}"
             say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
-        if any(map(plan.adapts, plan.sites)):
-            say(f"after the last round, each site adapts the model for {plan.training.adaptation_rounds} more")
         if self.job.inherited:
             say(f"taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
@@ -244,7 +242,6 @@ class _Run:
         plan, say = self.attempt.plan, self.view.say
         sites = {site: self.job.data_folder(site) for site in plan.training_sites}
         train = extras.trainer(self.folder, self.supervisor, say, self.forkserver)
-        await asyncio.to_thread(extras.copy_own_models, self.folder, plan, say)
         if plan.model.is_built_in and baselines and not (self.folder.out / BASELINES).exists():
             await extras.train_baselines(self.folder, sites, train, say)
         if plan.model.is_built_in and report:

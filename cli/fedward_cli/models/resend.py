@@ -56,7 +56,6 @@ def delivery_job(job: Object, plan: Plan, site: str) -> Object:
     if evaluation.noise:  # the job only delivers, so its scores should cost next to nothing
         evaluation = evaluation.model_copy(update={"noise": ScoreNoise(epsilon=SCORE_EPSILONS[0], delta=1e-9)})
     training = _fields(plan.training)
-    training.pop("adaptationRounds", None)
     training.get("differentialPrivacy", {}).pop("sharedNoise", None)  # it needs several sites, and nothing is trained
     return {
         "apiVersion": job["apiVersion"],

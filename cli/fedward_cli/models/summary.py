@@ -12,7 +12,6 @@ from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_protocol.classifier import show_target
 from fedward_protocol.kept_models import CASES, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan.evaluation import AUC
-from fedward_protocol.scores.region_metrics import OWN_GAIN
 
 _SHOWN_METRICS = 4
 
@@ -26,10 +25,6 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"
     if CASES in receipt.files:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
-    if receipt.adapts and SITE_MODEL in receipt.files:
-        yield f"{folder / SITE_MODEL} is adapted to this site and scores better in its validation; predict uses it"
-    elif receipt.adapts:
-        yield "this site has no adapted model: it was no better, or the trainer's log has the reason"
     local = receipt.files.get(LOCAL)
     if receipt.needs_local and local is None:
         return
@@ -50,7 +45,5 @@ def _scores(folder: Path, metric: str) -> Iterator[str]:
         names = [metric] if metric in scores else sorted(scores)[:_SHOWN_METRICS]
         if AUC in scores and AUC not in names:
             names.insert(0, AUC)
-        if OWN_GAIN in scores and OWN_GAIN not in names:
-            names.append(OWN_GAIN)
         shown = (f"{name} {scores[name].mean:.4g} (n = {scores[name].count})" for name in names)
         yield f"on this site's {split} cases: {', '.join(shown)}"

@@ -12,7 +12,6 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
-from fedward_protocol.scores.region_metrics import OWN_GAIN
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -53,10 +52,6 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     paired = {name: site.summaries.gains for name, site in found["test"].items() if site.summaries.gains}
     if lacking := _lacking(paired, regions, "paired scores"):
         yield f"some comparisons with training alone leave out {lacking}"
-    tests = found["test"].items()
-    if without := [name for name, site in tests if plan.adapts(name) and site.metrics and OWN_GAIN not in site.metrics]:
-        causes = "its policy or maxMetrics withholds the gain, or it has adapted no model"
-        yield f"the comparison with each site's own model leaves out {_listed(without)}: {causes}"
     for split, sites in found.items():
         if plan.evaluation.noise:
             yield from _hidden_by_noise(split, sites)
@@ -92,7 +87,7 @@ def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
     """Return each site's metrics that enter a mean. A pooled AUC also covers sites without an AUC of their own."""
     pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
     return {
-        name: {metric for metric, mean in site.metrics.items() if mean.count} - pooled - {OWN_GAIN}
+        name: {metric for metric, mean in site.metrics.items() if mean.count} - pooled
         for name, site in sites.items()
         if site.metrics
     }

@@ -28,7 +28,6 @@ from fedward_protocol.scores.estimates.means import UNLIMITED, Moments, mean_int
 from fedward_protocol.scores.estimates.thresholds import at_threshold, calibration_curve, curve_error, decision_errors
 from fedward_protocol.scores.known_metrics import known_metric
 from fedward_protocol.scores.overall import mean_of_sites
-from fedward_protocol.scores.region_metrics import OWN_GAIN
 from fedward_protocol.scores.summaries import Summaries
 
 
@@ -250,7 +249,7 @@ def _limits(metric: str, moments: Moments) -> tuple[float, float]:
     known = known_metric(metric)
     if known and known.limits:
         return known.limits
-    is_binary = metric != OWN_GAIN and moments.sum == moments.squares == moments.cubes
+    is_binary = moments.sum == moments.squares == moments.cubes
     return (0.0, 1.0) if is_binary else UNLIMITED
 
 

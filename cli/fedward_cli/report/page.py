@@ -23,7 +23,6 @@ from fedward_cli.report.charts import plot as plot
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
 from fedward_cli.report.model_card import read_settings, write_model_card
-from fedward_cli.report.own_models import own_models
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import cautions, limits, scoreboard
 from fedward_cli.report.spreadsheets import write_tables
@@ -61,7 +60,6 @@ def write_report(out: Path) -> Path:
         trained=result.network or Network(),
         metric=metric,
         board=board,
-        own_models=own_models,
         weaknesses=list(weaknesses(board, result)),
         cautions=list(cautions(board)),
         limits=list(limits(board, result)),

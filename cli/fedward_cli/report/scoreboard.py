@@ -15,7 +15,7 @@ from fedward_cli.report.wording import figure, title
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
-from fedward_protocol.scores.region_metrics import EXCESS, OWN_GAIN
+from fedward_protocol.scores.region_metrics import EXCESS
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
@@ -43,7 +43,7 @@ class SplitScores:
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
-        shown = reported.difference((*EXCESS, OWN_GAIN) if result.regions else _CALIBRATION if result.roc else ())
+        shown = reported.difference(EXCESS if result.regions else _CALIBRATION if result.roc else ())
         self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")
@@ -167,7 +167,7 @@ class SplitScores:
         rows = []
         for gain in gains:
             joined = self.get(gain.site, gain.metric, gain.label)
-            if joined and are_weighted_alike(joined, gain):
+            if joined and _are_weighted_alike(joined, gain):
                 both = [wording.number(joined.value - gain.value, joined), _value(joined)]
             else:
                 both = [UNKNOWN, UNKNOWN]
@@ -257,7 +257,7 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield f"Fewer than {_FEW_PATIENTS} patients may include none of a model's rare failures."
 
 
-def are_weighted_alike(score: Score, gain: Score) -> bool:
+def _are_weighted_alike(score: Score, gain: Score) -> bool:
     """Return whether the score minus the gain is the other model's score. Without sums, a mean is not over patients."""
     if score.cases != gain.cases or score.statistic == "mean of sites":
         return False

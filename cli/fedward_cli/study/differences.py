@@ -71,7 +71,6 @@ _SAFER_IF_UNSET = (
     "model.bundle",
     "model.initial",
     "model.script",
-    "training.adaptationRounds",
     "training.largestComponent",
     "training.penalties",
 )

@@ -107,8 +107,6 @@ def _exact_scores(account: Account, groups: str) -> Iterator[Leaving]:
         yield Leaving(f"Scores on your validation patients: {content}", how_often, groups, tuple(parts), planned)
         content = "the same"
     if allowance.has_test:
-        if allowance.has_own_gain:
-            again += ", and your adapted copy's gain"
         yield Leaving(f"Scores on your test patients: {content}", f"of one model{again}", groups, tuple(parts), 1)
         if allowance.has_gains and allowance.has_updates:
             yield Leaving("How much better the model is than one trained here alone", "once", groups, ("gains",), 1)

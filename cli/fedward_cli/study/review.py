@@ -161,8 +161,7 @@ def _resources(subject: Subject) -> str:
     else:
         parts.append("each round at most one model's size out and in")
     limit = f"at most {timedelta(seconds=round(plan.active_deadline_s))}" if plan.active_deadline_s else "no time limit"
-    adapting = f" and {plan.training.adaptation_rounds} to adapt your own copy" if plan.adapts(subject.site) else ""
-    parts.append(f"{plan.rounds.count} rounds{adapting}, {limit}")
+    parts.append(f"{plan.rounds.count} rounds, {limit}")
     if policy and policy.schedule:
         parts.append("only in your time windows")
     if policy and (dataset := policy.dataset(plan.data.dataset)) and dataset.until:

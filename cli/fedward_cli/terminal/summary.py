@@ -7,9 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import MODEL_CARD, OWN_MODELS, TABLES, Result, read_warnings
+from fedward_cli.records import MODEL_CARD, TABLES, Result, read_warnings
 from fedward_cli.report.classifier import confusion_table
-from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard, unit_notes
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
@@ -44,8 +43,6 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
 
 def _files(result: Result, folder: Path) -> Iterator[str]:
     yield f"model:  {folder / 'model.safetensors'}"
-    if (folder / OWN_MODELS).exists():
-        yield f"own:    {folder / OWN_MODELS / 'SITE'}, for scans of that site: adapted to it where that was better"
     yield f"report: {folder / 'report.html'}"
     if (folder / MODEL_CARD).exists():
         yield f"card:   {folder / MODEL_CARD}"
@@ -77,9 +74,6 @@ def _scores(split: SplitScores, result: Result, *, in_detail: bool) -> Iterator[
     if gains := split.worth_joining():
         yield "compared with training alone, on the same test patients"
         yield from _indented(gains)
-    if own := own_models(split):
-        yield "Dice of each site's own model, on the same test patients"
-        yield from _indented(own)
 
 
 def _indented(table: Table) -> Iterator[str]:

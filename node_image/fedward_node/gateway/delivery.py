@@ -26,7 +26,7 @@ from fedward_protocol.backoff import Backoff
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LOCAL, MODEL, PLAN, SCORES, SITE_MODEL, KeptFile, Receipt
+from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LOCAL, MODEL, PLAN, SCORES, KeptFile, Receipt
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import chunk_data
@@ -112,7 +112,6 @@ class Deliveries:
             received_at=datetime.now(UTC),
             model=announced,
             needs_local=bool(plan.model.local) and not is_untrained,
-            adapts=plan.adapts(token.site),
             files={PLAN: KeptFile(sha256=token.plan_digest, nbytes=len(text), round=model.round)},
             thresholds=_thresholds(plan, finish),
         )
@@ -252,8 +251,6 @@ def _own_files(token: JobToken, receipt: Receipt) -> dict[str, int]:
     limits = {SCORES: _MOST_SCORES_NBYTES}
     if receipt.needs_local:
         limits[LOCAL] = receipt.model.nbytes
-    if receipt.adapts:
-        limits[SITE_MODEL] = receipt.model.nbytes
     if token.keep_case_scores:
         limits[CASES] = _MOST_CASES_NBYTES
     return limits

@@ -124,7 +124,6 @@ class Allowance:
         most_metrics: of one evaluation.
         has_moments: sums over patients leave with the metrics.
         has_gains: likewise for the difference to a model that the site trained alone.
-        has_own_gain: the test has the difference to the model that the site has adapted.
         most_classes: a classifier with more classes releases no histograms.
         exports: of the trainer's throughput.
         noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
@@ -145,7 +144,6 @@ class Allowance:
     noise: NoisyScores | None = None
     has_scores: bool = True
     subgroups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    has_own_gain: bool = field(default=False, kw_only=True)
 
     @classmethod
     def of(
@@ -176,7 +174,6 @@ class Allowance:
             most_metrics=most_metrics if limits.max_metrics is None else min(most_metrics, limits.max_metrics),
             has_moments=limits.intervals,
             has_gains=bool(plan.evaluation.train_alone) and limits.train_alone,
-            has_own_gain=plan.adapts(site) and limits.train_alone,
             most_classes=MOST_CLASSES if limits.max_classes is None else limits.max_classes,
             exports=frozenset(each for each in exports if each not in secret),
             noise=noise,

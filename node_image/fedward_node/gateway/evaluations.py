@@ -19,7 +19,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import Group, Histogram, protect
 from fedward_protocol.scores.estimates.means import Moments
 from fedward_protocol.scores.estimates.noisy_sums import NoisySums
-from fedward_protocol.scores.region_metrics import OWN_GAIN, revealing_metrics
+from fedward_protocol.scores.region_metrics import revealing_metrics
 from fedward_protocol.scores.shown_metrics import most_important
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
@@ -59,8 +59,6 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
     withheld |= {name for name, mean in received.metrics.items() if mean.count and name not in leaving.metrics}
     counts = {name: mean.count for name, mean in received.metrics.items() if mean.count}
     withheld |= revealing_metrics(counts, withheld, rounded, keep=plan.evaluation.metric)
-    if plan.adapts(token.site) and not allowance.has_own_gain:
-        withheld.add(OWN_GAIN)
     if _has_withheld_class(given.histograms, histograms):
         # Every mean includes that class: the accuracy of a model that always predicts it is its size.
         withheld = set(leaving.metrics)

@@ -138,11 +138,6 @@ class Outgoing:
         if self._request != _Request(evaluation.model_digest, evaluation.test):
             _log.warning("dropped an evaluation that the hub did not request")
             return None
-        if evaluation.test and self._plan.adapts(self._token.site) and not self._allowance.has_test:
-            self._request = None
-            # It is not audited, so the trainer chooses nothing in it.
-            done = pb.Evaluation(round=self._round, model_digest=evaluation.model_digest, test=True)
-            return pb.SiteMessage(evaluation=done)
         if not self._splits.allow(evaluation, self._token, self._plan):
             _log.warning("dropped an evaluation that the plan does not include, or a second, different test")
             return None

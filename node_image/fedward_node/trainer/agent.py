@@ -7,7 +7,6 @@ import contextlib
 import importlib.metadata
 import itertools
 import logging
-import math
 import time
 from collections.abc import Awaitable, Callable
 from dataclasses import asdict, dataclass, replace
@@ -17,7 +16,6 @@ from typing import Any, TypeVar
 import grpc
 
 from fedward_imaging.training.case_files import delete_lasting_cases
-from fedward_node.trainer.adaptation import Adaptation
 from fedward_node.trainer.alone import train_alone
 from fedward_node.trainer.cohort import CohortKeeper
 from fedward_node.trainer.downloads import download
@@ -122,7 +120,6 @@ class Agent:
         self._state = State(assignment.state, assignment.plan)
         self._folder = assignment.state
         self._evaluations = Evaluations(assignment.state, assignment.plan)
-        self._adaptation = Adaptation(assignment.state, assignment.plan, token.min_cases, token.keep_models)
         self._handover = Handover(gateway, assignment.state, backoff)
         self._cohort: CohortKeeper | None = None
         if assignment.data is not None:
@@ -227,9 +224,7 @@ class Agent:
         validation = self._state.evaluation(digest)
         validation = await asyncio.to_thread(self._evaluations.at_thresholds, validation, finish.thresholds)
         evaluations = {"validation": validation, "test": self._evaluations.test(digest)}
-        if self._plan.adapts(self._site) and not self._adaptation.has_chosen(finish.model):
-            _log.warning("this site has no adapted model: the adaptation did not finish, or ended with an earlier pod")
-        await self._handover.run(finish, evaluations, table, self._adaptation.own_model(finish.model))
+        await self._handover.run(finish, evaluations, table)
 
     async def _follow(self, instruction: Instruction) -> None:
         """Carry out an instruction; after a full disk again, because the hub does not repeat it."""
@@ -339,12 +334,8 @@ class Agent:
         test = self._evaluations.test(ref.digest)
         if test is None:
             model = await self._fetch(ref, ref.round)
-            if self._plan.adapts(self._site):
-                await self._adaptation.adapt(self._run_own, ref, model)
-                if self._site not in self._plan.test_sites:
-                    return pb.Evaluation(round=ref.round, model_digest=ref.digest, test=True)
-            task = Task(ref.round, model, None, True, self._contributed_round(instruction), tests=True)
-            result = await self._adaptation.test(self._run, ref, task)
+            contributed = self._contributed_round(instruction)
+            result = await self._run(Task(ref.round, model, None, True, contributed, tests=True))
             test = await asyncio.to_thread(
                 self._evaluations.summarise, ref, result, is_test=True, thresholds=instruction.thresholds
             )
@@ -376,19 +367,13 @@ class Agent:
         self._state.store_evaluation(evaluation)
         return evaluation
 
-    async def _run_own(self, task: Task) -> Result:
-        """Run a task on the site's own model. The hub receives neither its round nor its loss."""
-        return await self._run(task, is_own=True)
-
-    async def _run(self, task: Task, *, is_own: bool = False) -> Result:
-        round_number = min(task.round, self._plan.rounds.count) if is_own else task.round
-
+    async def _run(self, task: Task) -> Result:
         def report(progress: Progress) -> None:
             self._throughput.add(progress.cases, progress.data_wait, progress.amp_scale)
             self._gpu.uuid = progress.gpu_uuid
-            self._report(round_number, progress.stage, progress.fraction, math.nan if is_own else progress.loss)
+            self._report(task.round, progress.stage, progress.fraction, progress.loss)
 
-        self._report(round_number, "evaluate" if task.evaluates else "train")
+        self._report(task.round, "evaluate" if task.evaluates else "train")
         if self._cohort is not None and await self._cohort.has_new_opt_outs():
             _log.info("the opt-outs have changed, so the program reads the data again")
             await self._program.close(finished=False)

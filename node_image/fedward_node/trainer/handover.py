@@ -12,7 +12,7 @@ import grpc
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.files import digest_file, write_file
-from fedward_protocol.kept_models import CASES, LOCAL, SCORES, SITE_MODEL, Score, Scores
+from fedward_protocol.kept_models import CASES, LOCAL, SCORES, Score, Scores
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import CHUNK
 from fedward_protocol.wire import federation_pb2 as pb
@@ -37,20 +37,12 @@ class Handover:
         self._state = state
         self._backoff = backoff
 
-    async def run(
-        self,
-        finish: pb.Finish,
-        evaluations: Mapping[str, pb.Evaluation | None],
-        table: Path | None,
-        own_model: Path | None = None,
-    ) -> None:
-        """Send the site's own weights, the delivered model's evaluations by split, and its table of single cases."""
+    async def run(self, finish: pb.Finish, evaluations: Mapping[str, pb.Evaluation | None], table: Path | None) -> None:
+        """Send local layers, the delivered model's evaluations by split, and its table of single cases."""
         delivered = finish.model.round
         try:
             if LOCAL in finish.kept_files:
                 await self._send_local(delivered)
-            if SITE_MODEL in finish.kept_files and own_model is not None:
-                await self._send(SITE_MODEL, own_model, delivered)
             if SCORES in finish.kept_files and (scores := _scores(evaluations)).root:
                 write_file(self._state / SCORES, scores.model_dump_json(indent=2) + "\n")
                 await self._send(SCORES, self._state / SCORES, delivered)

@@ -75,7 +75,6 @@ class Task:
         contributed_round: the last aggregated round with an update of this site; 0 if none is known.
         tests: whether to evaluate on the test cases.
         best_round: of the best model so far, whose local tensors are kept; 0 if it is not known.
-        learning_rate: in place of the one that the plan's schedule gives for the round.
         update_format: with it, `output` gets the update instead of the trained weights.
     """
 
@@ -87,7 +86,6 @@ class Task:
     tests: bool = field(default=False, kw_only=True)
     best_round: int = 0
     update_format: UpdateFormat | None = field(default=None, kw_only=True)
-    learning_rate: float | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -330,7 +328,7 @@ class ProgramProcess:
             "best_round": task.best_round,
             "epochs": training.local_epochs if trains and not training.local_steps else 0,
             "steps": training.local_steps or 0 if trains else 0,
-            "learning_rate": task.learning_rate or training.optimizer.rate(max(1, task.round), self._plan.rounds.count),
+            "learning_rate": training.optimizer.rate(max(1, task.round), self._plan.rounds.count),
             "seed": seed_of(self._plan.seed, self._job.site, task.round) % 2**32,  # NumPy takes no larger one
         }
 

@@ -16,14 +16,11 @@ def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
 
 def training_of(spec: FederatedJobSpec) -> Training:
     """Return the job's training, with the scaling of CT channels that a plan does not imply, such as CTA."""
-    training = spec.training
-    if training.adaptation_rounds == 0:  # a site of 0.3 refuses a plan with this field
-        training = training.model_copy(update={"adaptation_rounds": None})
     default = default_normalization(spec.data.modalities)
     is_implied = default == implied_normalization(spec.data.modalities)
     if spec.built_in_task is None or spec.training.normalization or is_implied:
-        return training
-    return training.model_copy(update={"normalization": default})
+        return spec.training
+    return spec.training.model_copy(update={"normalization": default})
 
 
 def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:

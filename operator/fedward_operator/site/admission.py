@@ -130,10 +130,6 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
     if plan.evaluation.train_alone and plan.training.differential_privacy is not None:
         text = "the job's ε does not cover a model that is trained alone, without noise; remove evaluation.trainAlone"
         yield Rejected(reasons.TRAINING_ALONE_NOT_ALLOWED, text)
-    if plan.adapts(site) and plan.training.differential_privacy is not None:
-        yield Rejected(
-            reasons.PLAN_INVALID, "the job's ε does not cover an adapted model; remove training.adaptationRounds"
-        )
     only_scores_with_noise = plan.rounds.count == 0 and plan.evaluation.noise is not None
     if privacy.patient_budget is not None and not (plan.training.differential_privacy or only_scores_with_noise):
         text = "the site's data has a privacy budget for patients; set training.differentialPrivacy in the job"

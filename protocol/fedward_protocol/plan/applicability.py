@@ -27,13 +27,11 @@ class AppliesTo:
     Args:
         tasks: the built-in tasks that use the field; none stands for all.
         bundles: False if a MONAI bundle has a setting of its own, so that the field has no effect.
-        own_code: False to refuse a bundle or a training program that switches the field on.
     """
 
-    def __init__(self, *tasks: BuiltInTask, bundles: bool = True, own_code: bool = True) -> None:
+    def __init__(self, *tasks: BuiltInTask, bundles: bool = True) -> None:
         self.tasks = tasks
         self.bundles = bundles
-        self.own_code = own_code
 
     @property
     def names(self) -> str:
@@ -45,7 +43,7 @@ class AppliesTo:
         return bool(self.tasks) and task not in self.tasks
 
     def __get_pydantic_json_schema__(self, core_schema: Any, handler: GetJsonSchemaHandler) -> dict[str, Any]:
-        notes = [f"Built-in {self.names} only" if not self.own_code else f"Task: {self.names}"] if self.tasks else []
+        notes = [f"Task: {self.names}"] if self.tasks else []
         if not self.bundles:
             notes.append("Bundles ignore it")
         return {**handler(core_schema), SCHEMA_NOTE: ". ".join(notes)}
@@ -74,9 +72,7 @@ def misplaced_fields(task: BuiltInTask | None, sections: Sections) -> Iterator[t
     for field in _marked_fields(sections):
         if field.value is None or field.has_default or field.path.startswith(tuple(refused)):
             continue
-        if task is None and field.value and not field.mark.own_code:
-            yield field.path, f"applies to the built-in {field.mark.names or 'tasks'} only; remove it"
-        elif task is not None and field.mark.excludes(task):
+        if task is not None and field.mark.excludes(task):
             is_implied = task is task_of_job(None, has_targets=has_targets)
             other = field.mark.tasks[0]
             remedy = other.selected_by or f"set model.task to {other.name}" if is_implied else "remove model.task"

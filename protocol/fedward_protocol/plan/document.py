@@ -76,16 +76,6 @@ class Plan(Frozen):
         """The sites that test the delivered model."""
         return tuple(site for site in self.sites if self.data.test_fraction or self.is_external(site))
 
-    @property
-    def closing_sites(self) -> tuple[str, ...]:
-        """The sites for which the job waits after it has selected its model: they test it, or adapt it."""
-        testing = self.test_sites
-        return tuple(site for site in self.sites if site in testing or self.adapts(site))
-
-    def adapts(self, site: str) -> bool:
-        """Return whether a site adapts the delivered model to its own patients. Without rounds, nothing trains."""
-        return bool(self.training.adaptation_rounds and self.rounds.count) and not self.is_external(site)
-
     def is_external(self, site: str) -> bool:
         """Return whether a site only tests the delivered model."""
         return site in (self.evaluation.external_sites or ())

@@ -278,19 +278,6 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
-    adaptation_rounds: (
-        Annotated[
-            int,
-            Field(
-                ge=0,
-                le=1000,
-                description="Rounds that each site trains its own copy of the delivered model; "
-                "the copy stays there, and is kept if it is better on the site's validation patients",
-            ),
-            AppliesTo(SEGMENTATION, own_code=False),
-        ]
-        | None
-    ) = Field(None, exclude_if=is_unset)
     penalties: (
         Annotated[
             tuple[Annotated[float, Field(gt=0, le=1000)], ...],

@@ -108,7 +108,5 @@ def conflicts(plan: Plan) -> Iterator[str]:
         yield "the vote on post-processing would leave without noise; remove training.largestComponent"
     if plan.evaluation.train_alone:
         yield "the comparison with a model trained alone would leave without noise; remove evaluation.trainAlone"
-    if plan.training.adaptation_rounds:
-        yield "the noise does not cover the choice of an adapted model; remove training.adaptationRounds"
     if not plan.validations:
         yield "an untrained model is not scored; set model.initial, or raise rounds.count"

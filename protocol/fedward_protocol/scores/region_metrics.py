@@ -18,8 +18,6 @@ TOO_MANY_PIECES = "too_many_pieces"
 """Likewise for over `MOST_PIECES_RATIO` times the label's connected components, plus `SPARE_PIECES`."""
 EXCESS = (TOO_LARGE, TOO_MANY_PIECES)
 """These serve the warnings about a poor model, and are in no table of scores."""
-OWN_GAIN = "own_gain"
-"""Of a test case: the Dice of the site's adapted model minus that of the delivered one."""
 MOST_VOLUME_RATIO = 2
 MOST_PIECES_RATIO = 3
 SPARE_PIECES = 5
@@ -69,6 +67,4 @@ def revealing_metrics(
     if any(name in EXCESS or name.startswith("dice_") for name in (*withheld, *without_count)):
         # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
         found |= counts.keys() & EXCESS
-    if "dice" in (*withheld, *without_count, *found):
-        found |= counts.keys() & {OWN_GAIN}
     return found

@@ -12,9 +12,7 @@ from safetensors.numpy import load_file, save
 from tests.unit.cli.trained_models import VALUES, organ_plan
 
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import open_model
-from fedward_cli.local.extras import copy_own_models
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.planning import resolve
 from fedward_protocol.kept_models import KeptFile, Receipt
@@ -164,21 +162,3 @@ def test_a_resent_automatic_job_has_the_settings_of_its_plan(command, answer):
     again = resolve(FederatedJob.model_validate(printed), {site: {}}, None, plan.federation)
     assert (again.model, again.data, again.training) == (plan.model, plan.data, plan.training)
     assert (again.sites, again.rounds.count) == ((site,), 0)
-
-
-def test_an_own_model_in_a_local_run_has_that_runs_label_values(tmp_path):
-    run, plan, said = Folder(tmp_path / "out"), organ_plan(adaptationRounds=1), []
-    (site,) = plan.sites
-    run.make()
-    run.plan.write_bytes(plan.canonical())
-    copy_own_models(run, plan, said.append)
-    keep(run.gateway(site), plan, {"site-model.safetensors": b"own"})
-    copy_own_models(run, plan, said.append)
-
-    own = open_model(run.out / "own-models" / site)
-
-    assert (own.weights.read_bytes(), own.run.out) == (b"own", run.out)
-    (warning,) = said
-    assert f"{site} has kept no own model" in warning
-    moved = (run.out / "own-models" / site).rename(run.out / site)
-    assert open_model(moved).run is None

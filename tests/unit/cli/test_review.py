@@ -205,12 +205,3 @@ def test_an_export_notices_a_log_that_was_cut_or_changed(tmp_path, command):
     command(*export, tmp_path / "new", code=1)
     page = (tmp_path / "new/summary.html").read_text()
     assert ("NOT intact" in page, "eve" in page.split("<body>")[1]) == (True, False)
-
-
-@pytest.mark.parametrize("is_allowed", [True, False])
-def test_an_adaptation_is_among_the_rounds_and_its_gain_leaves_only_if_the_policy_allows(is_allowed):
-    plan = plan_for(training=Training(adaptation_rounds=4))
-    plan = plan.model_copy(update={"data": plan.data.model_copy(update={"test_fraction": 0.2})})
-    found = review(subject(plan, policy(privacy={"evaluation": {"trainAlone": is_allowed}})))
-    assert any("and 4 to adapt your own copy" in text for _, text in found.facts)
-    assert any("adapted copy's gain" in each.how_often for each in found.leaving) is is_allowed

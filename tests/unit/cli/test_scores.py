@@ -19,7 +19,6 @@ from fedward_cli.observation.outcome import Ending, write_ended_job
 from fedward_cli.observation.progress import of_status
 from fedward_cli.records import read_result, read_rounds, shown_metric
 from fedward_cli.report.comparison import Comparison, compare_runs
-from fedward_cli.report.own_models import own_models
 from fedward_cli.report.scoreboard import scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN
@@ -155,23 +154,6 @@ def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
         assert "(-0.130 to +0.130) not clearly different" in text
         assert "(-0.225 to -0.175) worse" in text
         assert "all sites 10 0.660 0.630 -0.030" in text
-
-
-def test_a_site_that_kept_the_delivered_model_has_no_interval_of_a_gain(tmp_path):
-    tests = {"north": per_case(dice=[0.7, 0.8, 0.9], own_gain=[0, 0, 0])}
-    (split,) = scoreboard(ended(tmp_path, {}, tests, training={"adaptationRounds": 1}))
-    gain = split.get("north", "own_gain")
-    assert (gain.value, gain.low, gain.high) == (0, None, None)
-
-
-def test_the_own_models_of_some_sites_are_not_shown_as_those_of_all(tmp_path):
-    adapted = per_case(dice=[0.7, 0.8, 0.9], own_gain=[0.01, 0.02, 0.03])
-    tests = {"north": adapted, "south": adapted, "west": per_case(dice=[0.1, 0.2, 0.3])}
-    result = ended(tmp_path, {}, tests, training={"adaptationRounds": 1})
-    (split,) = scoreboard(result)
-    assert [row[:3] for row in own_models(split).rows] == [["north", "0.800", "0.820"], ["south", "0.800", "0.820"]]
-    (problem,) = result.problems
-    assert "own model leaves out west" in problem.detail
 
 
 def test_a_gain_over_patients_is_not_subtracted_from_a_mean_over_sites(tmp_path):

@@ -26,8 +26,6 @@ def plan_of(**spec):
         ({"evaluation": {"subgroups": {"sex": ["female"]}}}, "divides the test patients"),
         ({"evaluation": EXTERNAL | {"subgroups": {"sex": ["male", "Male"]}}}, "one name twice"),
         ({"data": {"dataset": "brats", "testFraction": 0.8}}, "no training patients"),
-        ({"training": {"adaptationRounds": 1}, "model": {"network": {}, "local": ["head"]}}, "its own model already"),
-        ({"training": {"adaptationRounds": 1, "differentialPrivacy": {"targetEpsilon": 8}}}, "does not cover"),
     ],
 )
 def test_settings_that_contradict_each_other_are_explained(spec, message):
@@ -78,12 +76,3 @@ def test_an_external_site_is_outside_the_quorum_and_the_rules_for_training():
     assert plan.rounds.quorum == 2
     assert east == ["TooManyMetrics"]
     assert north == ["TooManyMetrics", "TrainingAloneNotAllowed", "SecureAggregationRequired"]
-
-
-def test_a_job_that_declines_adaptation_has_the_plan_that_a_site_of_0_3_reads():
-    assert plan_of(training={"adaptationRounds": 0}).canonical() == plan_of(training={}).canonical()
-
-
-@pytest.mark.parametrize(("rounds", "sites"), [(0, ()), (1, ("east", "north", "south"))])
-def test_a_job_that_only_evaluates_adapts_no_model(rounds, sites):
-    assert plan_of(training={"adaptationRounds": 3}, rounds={"count": rounds}).closing_sites == sites

@@ -64,12 +64,6 @@ def test_a_hospital_does_not_rely_on_the_hub_to_keep_training_alone_out_of_a_pri
     assert [each.reason for each in violates_privacy(plan, Privacy(), "north")] == ["TrainingAloneNotAllowed"]
 
 
-def test_a_hospital_does_not_rely_on_the_hub_to_keep_adaptation_out_of_a_private_job():
-    plan = shared_plan(colluding=0)
-    plan = plan.model_copy(update={"training": plan.training.model_copy(update={"adaptation_rounds": 1})})
-    assert any("cover an adapted model" in each.message for each in violates_privacy(plan, Privacy(), "north"))
-
-
 def test_a_small_site_shares_the_noise_of_many_features():
     # The mean of 3,072 features, as of volumes with four channels, at ε = 1.
     assert site_noise(shared_plan(), 30, 3072**0.5, 100) == pytest.approx(30 * 3072**0.5 / 2)

@@ -35,13 +35,7 @@ FURTHER_TASK = BuiltInTask("counting", "counting", default_metric="mae")
             {"spacing": (1, 1)},
             {"training.spacing": "applies to segmentation only; remove it, or remove model.task"},
         ),
-        (None, CLASSES, {"spacing": (1, 1), "penalties": (1,), "adaptation_rounds": 0}, {}),
-        (
-            None,
-            MASKS,
-            {"adaptation_rounds": 2},
-            {"training.adaptationRounds": "applies to the built-in segmentation only; remove it"},
-        ),
+        (None, CLASSES, {"spacing": (1, 1), "penalties": (1,)}, {}),
     ],
 )
 def test_a_field_of_another_task_is_refused_with_a_remedy(task, data, training, expected):
@@ -73,6 +67,5 @@ def test_the_schema_names_the_tasks_of_a_field():
     fields = structural(Training)["properties"]
 
     assert fields["spacing"]["description"].endswith("left out. Task: segmentation. Bundles ignore it")
-    assert fields["adaptationRounds"]["description"].endswith(". Built-in segmentation only")
     assert fields["optimizer"]["description"] == "Made anew each round. Bundles ignore it"
     assert "Task" not in fields["localEpochs"]["description"]

@@ -129,32 +129,6 @@ async def test_a_rare_region_does_not_follow_from_the_other_scores(site, counts,
     assert set(left.metrics) == set(left.summaries.moments) == names
 
 
-def adapting(plan):
-    return plan.model_copy(update={"training": plan.training.model_copy(update={"adaptation_rounds": 1})})
-
-
-@pytest.mark.parametrize(("is_allowed", "names"), [(True, {"dice", "own_gain"}), (False, {"dice"})])
-async def test_a_policy_against_training_alone_withholds_the_gain_of_the_own_model(study, is_allowed, names):
-    study.plan = adapting(study.plan)
-    means = dict.fromkeys(("dice", "own_gain"), MEANS["dice"])
-    limits = EvaluationLimits(train_alone=is_allowed)
-    left = await leaving(study, Summaries(dict.fromkeys(means, SIX)), means=means, evaluation=limits)
-    assert set(left.metrics) == set(left.summaries.moments) == names
-
-
-async def test_the_end_of_an_adaptation_carries_nothing_that_the_trainer_chooses(site):
-    site.plan = adapting(site.plan)
-    call = await site.connect(site.hello(training_cases=50))
-    await site.hub.receive("hello")
-    site.hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=pb.ModelRef(round=2, digest=bytes(32)), test=True)))
-    await call.read()
-
-    sent = pb.Evaluation(round=19470312, model_digest=bytes(32), metrics=MEANS, evaluate_seconds=7, test=True)
-    await call.write(pb.SiteMessage(evaluation=sent))
-
-    assert (await site.hub.received.get()).evaluation == pb.Evaluation(round=2, model_digest=bytes(32), test=True)
-
-
 async def test_a_policy_caps_metrics_and_withholds_summaries(study):
     limits = EvaluationLimits(max_metrics=1, max_classes=0, intervals=False, train_alone=False)
     left = await leaving(study, Summaries({"dice": SIX}, BINARY, {"dice": SIX}), evaluation=limits)

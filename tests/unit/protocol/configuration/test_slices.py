@@ -49,12 +49,6 @@ def test_many_sites_or_cases_leave_enough_rounds_for_momentum(sites, cases):
     assert plan.aggregation.algorithm == "FedAvgM"
 
 
-def test_sites_adapt_the_model_only_if_the_job_asks_for_it():
-    assert not quick(PICTURES, PICTURES).closing_sites
-    plan = quick(PICTURES, PICTURES, training={"adaptationRounds": 4})
-    assert plan.closing_sites == plan.sites
-
-
 @pytest.mark.parametrize(
     ("data", "axis"),
     [(RADIOGRAPHS, None), (THICK, 2), (site((20, 300, 300), (4, 0.5, 0.5)), 0), (site((99, 30, 99), (1, 2, 1)), 1)],
