@@ -17,7 +17,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Any
@@ -36,9 +36,11 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.pretrained import RESNET_18
+from hack import releases
 
 FEDERATED = "federated"
 PLAIN = "plain"
+RELEASE = "0.3.0"
 DATA = Data(dataset="data")
 
 Scores = dict[str, dict[str, float]]
@@ -52,10 +54,12 @@ class Arm:
     Attributes:
         sites: the data folder of each.
         settings: of the job, besides those that follow from the federation's plan.
+        release: the commit of an earlier release that trains and predicts, by its own rules.
     """
 
     sites: Mapping[str, Path]
     settings: Mapping[str, Any] = field(default_factory=dict)
+    release: str = ""
 
 
 def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*", *fields: str) -> Iterator[Row]:
@@ -96,18 +100,21 @@ def of_arms(sites: Sites, folder: Path, wanted: str, settings: Mapping[str, Any]
     for name, arm in arms(sites, folder, settings).items():
         is_wanted = name == FEDERATED or is_among(name, wanted)
         if is_wanted or (folder / f"{name}.json").exists():
-            length = {} if name == FEDERATED else length_of(arm, read_plan(folder / FEDERATED), sites)
-            results[name] = result_of(name, Arm(arm.sites, {**arm.settings, **length}), folder, sites)
+            length = {} if name in (FEDERATED, RELEASE) else length_of(arm, read_plan(folder / FEDERATED), sites)
+            results[name] = result_of(name, replace(arm, settings={**arm.settings, **length}), folder, sites)
             write_table(results, folder / "table.md")
             yield Row(f"Dice: {name}", mean(results[name]["dice"]))
             yield Row("its CPU time", results[name]["seconds"] / 60, "min")
     if "pooled" in results:
         ratio = mean(results[FEDERATED]["dice"]) / mean(results["pooled"]["dice"])
         yield Row("federated to pooled", ratio, "x", 0.98, at_least=True)
+    if RELEASE in results:
+        yield Row(f"CPU time, to {RELEASE}", results[FEDERATED]["seconds"] / results[RELEASE]["seconds"], "x", 0.5)
 
 
 def arms(sites: Mapping[str, Path], folder: Path, settings: Mapping[str, Any]) -> dict[str, Arm]:
     found = {FEDERATED: Arm(sites, settings), PLAIN: Arm(sites)}
+    found[RELEASE] = Arm(sites, settings, releases.VERSIONS[RELEASE])
     found["pooled"] = Arm({"pooled": pool(sites, folder / "pooled-data")})
     found |= {f"alone-{name}": Arm({name: path}) for name, path in sites.items()}
     found[SHARING.name] = Arm(sites, settings=SHARING.settings)
@@ -156,8 +163,9 @@ def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> d
         else:
             options = [f"--site={site}={path}" for site, path in arm.sites.items()]
             options += [f"--set={key}={json.dumps(value)}" for key, value in arm.settings.items()]
-            seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name)
-            cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite")
+            variables = releases.environment(arm.release) if arm.release else {}
+            seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name, **variables)
+            cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite", **variables)
         dice = {site: score(site, test, found) for site, test in test_folders(sites).items()}
         stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
     return json.loads(stored.read_text())
