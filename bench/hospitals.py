@@ -24,6 +24,7 @@ from typing import Any
 
 import nibabel
 import numpy as np
+from hack import releases
 from PIL import Image
 from scipy import stats
 
@@ -36,7 +37,6 @@ from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.plan import Data, Plan
 from fedward_protocol.pretrained import RESNET_18
-from hack import releases
 
 FEDERATED = "federated"
 PLAIN = "plain"
