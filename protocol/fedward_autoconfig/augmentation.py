@@ -34,7 +34,11 @@ def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) ->
 
     mirror = [axis for axis in axes if axis not in sided]
     reason = "no label belongs to one side"
-    if draft.is_quick and (draft.has_slice_network or _trains_on_parts(draft, geometry)) and 0 in mirror:
+    gains_from_mirroring = draft.has_slice_network or _trains_on_parts(draft, geometry)
+    if draft.is_quick and gains_from_mirroring and 0 in sided:
+        mirror = []
+        reason = f"{_AXES[pool.dimensions][0]} mirroring could swap labels that belong to one side"
+    elif draft.is_quick and gains_from_mirroring:
         mirror = [0]
         reason = "no label belongs to one side; a short training gains from the fixed orientation of the other axes"
     elif draft.is_quick:

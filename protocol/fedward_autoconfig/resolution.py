@@ -46,14 +46,16 @@ class Grid:
         return sum(max(1.0, steps[axis] / site.spacing[axis]) for axis in finest) / 2
 
 
-def trained_labels(regions: Regions, site: Statistics) -> Iterator[LabelStatistics]:
-    """Yield a site's labels that belong to one of a job's regions."""
+def trained_labels(regions: Regions | None, site: Statistics) -> Iterator[LabelStatistics]:
+    """Yield a site's labels that belong to one of a job's regions. A job on BraTS names none, and uses all labels."""
+    if regions is None:
+        return iter(site.labels)
     names = [name for labels in regions.values() for name in labels]
     wanted = matching_labels(names, {label.name for label in site.labels})
     return (label for label in site.labels if label.name in wanted)
 
 
-def ceilings(regions: Regions, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
+def ceilings(regions: Regions | None, sites: Iterable[Statistics], grid: Grid) -> dict[str, float]:
     """Return the Dice that each label keeps at the site where it keeps least, the lowest first.
 
     Labels of which no site shares that measure are left out.
@@ -72,7 +74,7 @@ def state_ceilings(draft: Draft, pool: Pool) -> None:
     resizes = draft.get("training.resize")
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
     grid = Grid(size=draft.get("training.patch")) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
-    found = ceilings(draft.get("data.regions") or {}, pool.sites.values(), grid)
+    found = ceilings(draft.get("data.regions"), pool.sites.values(), grid)
     if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
         text = f"the true masks keep a Dice of about {', '.join(_shown(found))}"
         draft.explain("training.resize" if resizes else "training.spacing", text)
@@ -83,7 +85,7 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     training = plan.training
     across = (plan.model.network or Network()).slice_axis(len(training.patch))
     grid = Grid(size=training.patch) if training.resize else Grid(training.spacing, slice_axis=across)
-    found = ceilings(plan.data.regions or {}, sites, grid)
+    found = ceilings(plan.data.regions, sites, grid)
     low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
     if not low:
         return None

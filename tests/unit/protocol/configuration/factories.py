@@ -33,7 +33,8 @@ def site(shape=(35, 50, 35), spacing=None, cases=50, labels=("liver", "tumour"),
 
 
 def named(sites):
-    return dict(zip(("north", "south", "west", "yonder"), sites, strict=False))
+    names = ("north", "south", "west", "yonder", *(f"zone-{number}" for number in range(len(sites))))
+    return dict(zip(names, sites, strict=False))
 
 
 def job_spec(sites, data=None, model=None, **given):

@@ -90,3 +90,15 @@ def test_thin_slices_lose_nothing_to_the_thick_ones_of_another_site():
     plan = quick(thick, thin)
     assert plan.training.spacing == quick(thick).training.spacing
     assert ceiling_warning(plan, [thick, thin]) is None
+
+
+def test_brats_at_full_size_gets_slices_and_a_ceiling_although_its_job_names_no_regions():
+    labels = [
+        label("core", 8, 0.93, 0.8, 0.6, 0.3),
+        label("oedema", 12, 0.97, 0.9, 0.78, 0.55, value=2),
+        label("enhancing", 6, 0.95, 0.83, 0.55, 0.2, value=4),
+    ]
+    brats = site((140, 170, 140), format="brats2021", nonzero_fraction=0.37, labels=labels)
+    plan = quick(brats)
+    assert (plan.data.regions, plan.model.network.name, plan.training.patch[2]) == (None, "MobileNetUNet", 1)
+    assert "0.80 for core" in ceiling_warning(quick(brats, training={"spacing": [4, 4, 1]}), [brats])

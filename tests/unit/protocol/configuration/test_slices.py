@@ -243,3 +243,10 @@ def test_the_hub_chooses_newer_settings_only_if_it_can_tell_that_every_trainer_h
     assert hubs_plan(["0.3.0", "0.10.1"]).model.network.name == "ResNetUNet"
     assert hubs_plan(["0.3.0", ""]).model.network.name == "DynUNet"
     assert hubs_plan(["0.3.0"], image="registry.example.org/own:1").training.largest_component is None
+
+
+def test_slices_with_sided_labels_are_not_mirrored_for_that_reason():
+    sites = [site((256, 256, 30), (1, 1, 5), labels=["left kidney", "right kidney"])]
+    made = configure(named(sites), job_spec(sites), effort="quick")
+    (choice,) = (each for each in made.choices if each.field == "training.mirror")
+    assert (choice.value, choice.reason) == ([], "left-right mirroring could swap labels that belong to one side")
