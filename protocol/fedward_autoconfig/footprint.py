@@ -79,7 +79,7 @@ def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float =
     """Return what a case takes; `nonzero_fraction` is the share of the scan that is left after cropping."""
     channels = len(plan.data.modalities)
     resampled = round(nonzero_fraction * resampled_voxels(scan, plan))
-    kept = math.prod(plan.training.patch) if plan.training.resize else resampled
+    kept = math.prod(shape) if (shape := plan.training.resized_shape) else resampled
     prepared_voxel = _IMAGE * channels + 1
     held = scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE) + resampled * prepared_voxel
     return Footprint(

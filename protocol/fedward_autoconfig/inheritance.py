@@ -220,6 +220,8 @@ def _inherit_geometry(draft: Draft, earlier: Plan) -> None:
         inherit_field(draft, "training.spacing", earlier.training.spacing)
         inherit_field(draft, "training.resize", earlier.training.resize)
         draft.kept |= {"training.spacing", "training.resize"}
+    if draft.get("training.resize"):
+        inherit_field(draft, "training.pictureSize", earlier.training.picture_size)
 
 
 def _preparation(plan: Plan) -> dict[str, Any]:
@@ -231,6 +233,7 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.patch": training.patch,
         "training.spacing": training.spacing,
         "training.resize": bool(training.resize),
+        "training.pictureSize": training.picture_size,
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,
     }

@@ -73,7 +73,8 @@ def state_ceilings(draft: Draft, pool: Pool) -> None:
     """Add each label's ceiling to the reason for the spacing or the resizing, unless nothing gets coarser."""
     resizes = draft.get("training.resize")
     across = Network.model_validate(draft.get("model.network") or {}).slice_axis(pool.dimensions)
-    grid = Grid(size=draft.get("training.patch")) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
+    size = draft.get("training.pictureSize") or draft.get("training.patch")
+    grid = Grid(size=size) if resizes else Grid(draft.get("training.spacing"), slice_axis=across)
     found = ceilings(draft.get("data.regions"), pool.sites.values(), grid)
     if found and any(grid.coarsening(site) > 1 for site in pool.sites.values()):
         text = f"the true masks keep a Dice of about {', '.join(_shown(found))}"
@@ -84,12 +85,13 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     """Return a warning if the plan's grid is too coarse for a label."""
     training = plan.training
     across = (plan.model.network or Network()).slice_axis(len(training.patch))
-    grid = Grid(size=training.patch) if training.resize else Grid(training.spacing, slice_axis=across)
+    grid = Grid(size=training.resized_shape) if training.resize else Grid(training.spacing, slice_axis=across)
     found = ceilings(plan.data.regions, sites, grid)
     low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
     if not low:
         return None
-    remedy = "a larger training.patch" if training.resize else "a finer training.spacing"
+    size = "training.pictureSize" if training.picture_size else "training.patch"
+    remedy = f"a larger {size}" if training.resize else "a finer training.spacing"
     return (
         f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}; "
         f"set {remedy}, or let the effort full choose it on GPUs"

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, choose_spacing, feature_capacity
+from fedward_autoconfig.magnification import at_one_size, differs_in_resolution
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.topology import Size
@@ -115,11 +116,15 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     if trains_only_a_head:
         _choose_private_head(draft)
 
-    if _resizes(draft, pool):
+    if draft.get("training.pictureSize") is not None:
+        draft.choose("training.resize", True, "the job sets training.pictureSize")
+    elif _resizes(draft, pool):
         reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
         draft.choose("training.resize", True, reason)
+    elif _needs_one_size(draft, pool):
+        _choose_picture_size(draft, pool)
     if draft.get("training.resize") and pool.dimensions == 2:
-        shape = _resized_shape(draft, pool)
+        shape = tuple(draft.get("training.pictureSize") or ()) or _resized_shape(draft, pool)
     else:
         shape = pool.shape(choose_spacing(draft, *_spacing(draft, pool, plane)))
     reason = f"as much of the median slice ({show_size(shape[axis] for axis in plane)} pixels) as the effort allows"
@@ -127,7 +132,7 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     if any(patch[axis] % _MULTIPLE for axis in plane):
         raise ConfigurationError(f"training.patch must be a multiple of {_MULTIPLE} within a slice; change it")
 
-    if draft.get("training.resize"):
+    if draft.get("training.resize") and not draft.get("training.pictureSize"):
         shape = patch
     pixels = math.prod(patch)
     fitting = int(feature_capacity(draft, memory_gib, dimensions=2) / (pixels * (_FEATURES_PER_PIXEL + outputs)))
@@ -198,13 +203,35 @@ def _choose_private_head(draft: Draft) -> None:
 
 def _resizes(draft: Draft, pool: Pool) -> bool:
     """Return whether pictures are resized: if some have no spacing, they fill their frames, and labels stay visible."""
-    if pool.is_masked or any(draft.get(field) is not None for field in ("training.patch", "training.spacing")):
-        return False
-    if not any(site.is_in_pixels for site in pool.sites.values()):
+    if pool.is_masked or not _may_resize(draft, pool):
         return False
     size = _resized_shape(draft, pool)
     shrunk = [site for site in pool.sites.values() if _pixels(site) > _SHRINKING * math.prod(size)]
     return all(_keeps_labels(draft, site, Grid(size=size)) for site in shrunk)
+
+
+def _may_resize(draft: Draft, pool: Pool) -> bool:
+    is_open = all(draft.get(field) is None for field in ("training.patch", "training.spacing"))
+    return is_open and any(site.is_in_pixels for site in pool.sites.values())
+
+
+def _needs_one_size(draft: Draft, pool: Pool) -> bool:
+    """Return whether one spacing would show the same structures large at one site and small at another."""
+    if draft.has_sites_of_0_3 or draft.get("training.resize") is not None or not _may_resize(draft, pool):
+        return False
+    return differs_in_resolution(draft.get("data.regions"), pool)
+
+
+def _choose_picture_size(draft: Draft, pool: Pool) -> None:
+    """Resize all pictures to the smallest size that keeps their labels, within the limits on crops."""
+    reason = "the sites' pictures seem to show the same view: at one size, their labels are more alike in thickness"
+    draft.choose("training.resize", True, reason)
+    alike = at_one_size(pool)
+    whole = math.sqrt(math.prod(alike.extent) / _CROP_PIXELS[draft.effort])
+    step = _coarsest_step(draft, alike, (0, 1), whole)
+    if whole > _NOTABLE_RATIO * step:
+        size = tuple(min(length, _LONGEST_SIDE) for length in alike.shape((step, step)))
+        draft.choose("training.pictureSize", size, "at the size of a crop, a label would lose too much")
 
 
 def _keeps_labels(draft: Draft, site: Statistics, grid: Grid) -> bool:

@@ -43,7 +43,7 @@ def compute_loss(
         block_logits: about how many logits are held in single precision at once.
     """
     loss = _batch_loss(logits, regions, training, block_logits)
-    if not training.resize:
+    if not training.resize or training.picture_size:
         return loss
     # A crop is then a whole case. Over the batch, large lesions would outweigh a small one that is missed.
     crops = zip(torch.split(logits, 1), torch.split(regions, 1), strict=True)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any, TypeAlias
 
 from fedward_autoconfig.footprint import target_spacing
-from fedward_imaging.segmentation.specification import volume_patch
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
 
@@ -34,13 +33,13 @@ def preprocessing(plan: Plan, *, has_label: bool = False) -> list[Step]:
 
 
 def resizing(plan: Plan, *, has_label: bool) -> list[Step]:
-    """Return the last steps of `preprocessing`, which bring a picture to the size of the patch."""
+    """Return the last steps of `preprocessing`, which bring a picture to the size of all others."""
     keys = ["image", "label"] if has_label else ["image"]
     steps: list[Step] = []
-    if plan.training.resize:
+    if shape := plan.training.resized_shape:
         # MONAI's own anti-aliasing takes gigabytes for a photograph. Means over areas take nearly nothing, and at
         # twice the size it does not matter that they round each area to whole pixels.
-        width, height, _ = volume_patch(plan)
+        width, height = shape[:2]
         steps.append(("Resized", {"keys": ["image"], "spatial_size": [2 * width, 2 * height, 1], "mode": "area"}))
         modes = ["area", "nearest-exact"][: len(keys)]
         steps.append(("Resized", {"keys": keys, "spatial_size": [width, height, 1], "mode": modes}))

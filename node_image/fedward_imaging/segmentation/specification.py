@@ -49,6 +49,21 @@ def network_arguments(plan: Plan) -> dict[str, Any]:
     return implied | network.args
 
 
+def _check_grid(plan: Plan) -> None:
+    training = plan.training
+    axes = len(training.patch)
+    if training.spacing and len(training.spacing) != axes:
+        detail = f"training.spacing has {len(training.spacing)} numbers and training.patch {axes}; "
+        detail += "give both two for 2D images, or three for volumes"
+    elif training.resize and (axes != 2 or training.spacing):
+        detail = "training.resize is for 2D images without training.spacing; remove one of them"
+    elif training.picture_size and not training.resize:
+        detail = "training.pictureSize needs training.resize; set that to true, or remove the size"
+    else:
+        return
+    raise RefusedError(Reason.NETWORK_INVALID, detail)
+
+
 def check_settings(plan: Plan) -> None:
     """Check that the settings of the built-in task fit each other.
 
@@ -61,12 +76,8 @@ def check_settings(plan: Plan) -> None:
     unknown = {each.region for each in plan.data.label_values or ()} - set(region_names(plan.data))
     single = training.largest_component or ()
     network = plan.model.network or Network()
-    if training.spacing and len(training.spacing) != axes:
-        detail = f"training.spacing has {len(training.spacing)} numbers and training.patch {axes}; "
-        detail += "give both two for 2D images, or three for volumes"
-    elif training.resize and (axes != 2 or training.spacing):
-        detail = "training.resize is for 2D images without training.spacing; remove one of them"
-    elif training.normalization and len(training.normalization) != channels:
+    _check_grid(plan)
+    if training.normalization and len(training.normalization) != channels:
         detail = f"training.normalization needs one entry for each of the {channels} data.modalities"
     elif any(axis >= axes for axis in training.mirror or ()):
         detail = "training.mirror names axis 2, but 2D images have only 0 and 1"

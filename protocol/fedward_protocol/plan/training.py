@@ -188,8 +188,16 @@ class Training(Frozen):
     resize: (
         Annotated[
             bool,
-            Field(description="Resize every 2D image to the patch, whatever its size; replaces spacing"),
+            Field(description="Resize every 2D image to pictureSize, or else to the patch; replaces spacing"),
             AppliesTo(SEGMENTATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    picture_size: (
+        Annotated[
+            tuple[Voxels, ...],
+            Field(min_length=2, max_length=2, description="With resize: pixels of the images that crops are cut from"),
+            AppliesTo(SEGMENTATION, bundles=False),
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
@@ -291,3 +299,8 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def resized_shape(self) -> tuple[int, ...] | None:
+        """The pixels of every prepared picture, or None if pictures are not resized."""
+        return (self.picture_size or self.patch) if self.resize else None

@@ -77,7 +77,12 @@ def test_volumes(activation, channels, spacing, tmp_path):
 
 @pytest.mark.parametrize(
     ("channels", "grid"),
-    [(("red", "green", "blue"), {"spacing": [1.2, 0.8]}), (("xray",), {}), (("xray",), {"resize": True})],
+    [
+        (("red", "green", "blue"), {"spacing": [1.2, 0.8]}),
+        (("xray",), {}),
+        (("xray",), {"resize": True}),
+        (("xray",), {"resize": True, "pictureSize": [36, 24]}),
+    ],
 )
 def test_pictures(channels, grid, tmp_path):
     data = tmp_path / "data"

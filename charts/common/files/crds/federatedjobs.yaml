@@ -497,7 +497,17 @@ spec:
                       exclusiveMinimum: true
                   resize:
                     type: boolean
-                    description: 'Resize every 2D image to the patch, whatever its size; replaces spacing. Task: segmentation'
+                    description: 'Resize every 2D image to pictureSize, or else to the patch; replaces spacing. Task: segmentation'
+                  pictureSize:
+                    type: array
+                    description: 'With resize: pixels of the images that crops are cut from. Task: segmentation. Bundles ignore
+                      it'
+                    minItems: 2
+                    maxItems: 2
+                    items:
+                      type: integer
+                      minimum: 1
+                      maximum: 2048
                   cacheRate:
                     type: number
                     description: 'Largest share of the cases kept prepared on disk. Bundles ignore it. Default: 1.0'
@@ -1477,25 +1487,26 @@ spec:
             == [128, 128, 128] : oldSelf.spec.training.patch == [128, 128, 128])) && (has(self.spec.training.spacing) == has(oldSelf.spec.training.spacing)
             && (!has(self.spec.training.spacing) || self.spec.training.spacing == oldSelf.spec.training.spacing)) && (has(self.spec.training.resize)
             == has(oldSelf.spec.training.resize) && (!has(self.spec.training.resize) || self.spec.training.resize == oldSelf.spec.training.resize))
-            && (has(self.spec.training.cacheRate) == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate)
-            || self.spec.training.cacheRate == oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate)
-            ? self.spec.training.cacheRate == 1.0 : oldSelf.spec.training.cacheRate == 1.0)) && (has(self.spec.training.weightCap)
-            == has(oldSelf.spec.training.weightCap) && (!has(self.spec.training.weightCap) || self.spec.training.weightCap
-            == oldSelf.spec.training.weightCap)) && (has(self.spec.training.differentialPrivacy) == has(oldSelf.spec.training.differentialPrivacy)
-            && (!has(self.spec.training.differentialPrivacy) || (has(self.spec.training.differentialPrivacy.noiseMultiplier)
-            == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier) && (!has(self.spec.training.differentialPrivacy.noiseMultiplier)
-            || self.spec.training.differentialPrivacy.noiseMultiplier == oldSelf.spec.training.differentialPrivacy.noiseMultiplier))
-            && (has(self.spec.training.differentialPrivacy.targetEpsilon) == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon)
-            && (!has(self.spec.training.differentialPrivacy.targetEpsilon) || self.spec.training.differentialPrivacy.targetEpsilon
-            == oldSelf.spec.training.differentialPrivacy.targetEpsilon)) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
-            == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm) ? !has(self.spec.training.differentialPrivacy.maxGradNorm)
-            || self.spec.training.differentialPrivacy.maxGradNorm == oldSelf.spec.training.differentialPrivacy.maxGradNorm
-            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm) ? self.spec.training.differentialPrivacy.maxGradNorm
-            == 1.0 : oldSelf.spec.training.differentialPrivacy.maxGradNorm == 1.0)) && (has(self.spec.training.differentialPrivacy.delta)
-            == has(oldSelf.spec.training.differentialPrivacy.delta) ? !has(self.spec.training.differentialPrivacy.delta) ||
-            self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta : !has(self.spec.model.auto)
-            && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta == 1e-05
-            : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)) && (has(self.spec.training.differentialPrivacy.sharedNoise)
+            && (has(self.spec.training.pictureSize) == has(oldSelf.spec.training.pictureSize) && (!has(self.spec.training.pictureSize)
+            || self.spec.training.pictureSize == oldSelf.spec.training.pictureSize)) && (has(self.spec.training.cacheRate)
+            == has(oldSelf.spec.training.cacheRate) ? !has(self.spec.training.cacheRate) || self.spec.training.cacheRate ==
+            oldSelf.spec.training.cacheRate : !has(self.spec.model.auto) && (has(self.spec.training.cacheRate) ? self.spec.training.cacheRate
+            == 1.0 : oldSelf.spec.training.cacheRate == 1.0)) && (has(self.spec.training.weightCap) == has(oldSelf.spec.training.weightCap)
+            && (!has(self.spec.training.weightCap) || self.spec.training.weightCap == oldSelf.spec.training.weightCap)) &&
+            (has(self.spec.training.differentialPrivacy) == has(oldSelf.spec.training.differentialPrivacy) && (!has(self.spec.training.differentialPrivacy)
+            || (has(self.spec.training.differentialPrivacy.noiseMultiplier) == has(oldSelf.spec.training.differentialPrivacy.noiseMultiplier)
+            && (!has(self.spec.training.differentialPrivacy.noiseMultiplier) || self.spec.training.differentialPrivacy.noiseMultiplier
+            == oldSelf.spec.training.differentialPrivacy.noiseMultiplier)) && (has(self.spec.training.differentialPrivacy.targetEpsilon)
+            == has(oldSelf.spec.training.differentialPrivacy.targetEpsilon) && (!has(self.spec.training.differentialPrivacy.targetEpsilon)
+            || self.spec.training.differentialPrivacy.targetEpsilon == oldSelf.spec.training.differentialPrivacy.targetEpsilon))
+            && (has(self.spec.training.differentialPrivacy.maxGradNorm) == has(oldSelf.spec.training.differentialPrivacy.maxGradNorm)
+            ? !has(self.spec.training.differentialPrivacy.maxGradNorm) || self.spec.training.differentialPrivacy.maxGradNorm
+            == oldSelf.spec.training.differentialPrivacy.maxGradNorm : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.maxGradNorm)
+            ? self.spec.training.differentialPrivacy.maxGradNorm == 1.0 : oldSelf.spec.training.differentialPrivacy.maxGradNorm
+            == 1.0)) && (has(self.spec.training.differentialPrivacy.delta) == has(oldSelf.spec.training.differentialPrivacy.delta)
+            ? !has(self.spec.training.differentialPrivacy.delta) || self.spec.training.differentialPrivacy.delta == oldSelf.spec.training.differentialPrivacy.delta
+            : !has(self.spec.model.auto) && (has(self.spec.training.differentialPrivacy.delta) ? self.spec.training.differentialPrivacy.delta
+            == 1e-05 : oldSelf.spec.training.differentialPrivacy.delta == 1e-05)) && (has(self.spec.training.differentialPrivacy.sharedNoise)
             == has(oldSelf.spec.training.differentialPrivacy.sharedNoise) && (!has(self.spec.training.differentialPrivacy.sharedNoise)
             || (has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) == has(oldSelf.spec.training.differentialPrivacy.sharedNoise.colludingSites)
             ? !has(self.spec.training.differentialPrivacy.sharedNoise.colludingSites) || self.spec.training.differentialPrivacy.sharedNoise.colludingSites

@@ -42,7 +42,7 @@ def trained(statistics, thresholds=None, **given):
 
 
 def preparation(plan):
-    training = {"normalization", "spacing", "resize", "patch", "activation", "largest_component"}
+    training = {"normalization", "spacing", "resize", "picture_size", "patch", "activation", "largest_component"}
     return plan.model_dump(include={"model": {"task", "network"}, "data": True, "training": training})
 
 
@@ -58,6 +58,16 @@ def test_a_segmentation_keeps_its_preparation_on_data_that_would_give_another(fi
 
     assert preparation(plan) == preparation(earlier.plan) != preparation(planned(second)[0])
     assert warnings == []
+
+
+def test_a_model_keeps_its_picture_size_unless_the_job_turns_resizing_off():
+    earlier = trained(PICTURES, training={"pictureSize": [300, 200]})
+
+    kept, _ = planned(OTHER_PICTURES, earlier)
+    changed, warnings = planned(OTHER_PICTURES, earlier, training={"resize": False})
+
+    assert (kept.training.resized_shape, changed.training.picture_size) == ((300, 200), None)
+    assert "training.pictureSize" in " ".join(warnings)
 
 
 def test_what_a_model_did_without_is_not_added():

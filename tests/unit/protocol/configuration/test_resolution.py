@@ -34,8 +34,45 @@ def test_thin_structures_get_crops_at_the_scale_that_their_masks_need():
 
 
 def test_the_site_with_the_finest_labels_decides():
-    sites = site((960, 960), labels=[VESSEL], cases=90), site((580, 580), labels=[CAPILLARY], cases=10)
+    sites = site((960, 960), labels=[VESSEL], cases=90), site((960, 960), labels=[CAPILLARY], cases=10)
     assert quick(*sites).training.spacing == (1, 1)
+
+
+SMALL_RETINA = site((500, 500), labels=[label("vessel", 5, 0.92, 0.8, 0.4, 0.1)], cases=10)
+LARGE_RETINA = site((4000, 4000), labels=[label("vessel", 40, 1, 0.99, 0.98, 0.92)], cases=30)
+RETINA_WITH_SPACING = site((4000, 4000), (0.005, 0.005), labels=[label("vessel", 0.2, 1, 0.99, 0.98, 0.92)])
+
+
+@pytest.mark.parametrize("large", [LARGE_RETINA, RETINA_WITH_SPACING])
+def test_one_view_at_two_resolutions_gets_the_one_size_that_keeps_its_thin_label(large):
+    plan = quick(SMALL_RETINA, large)
+    # The large masks keep 0.985 at a sixth of their size.
+    assert plan.training.picture_size == pytest.approx((4000 / 6, 4000 / 6), rel=0.02)
+    assert (plan.training.resize, plan.training.spacing) == (True, None)
+    assert max(plan.training.patch) < 200
+    assert ceiling_warning(plan, [SMALL_RETINA, large]) is None
+
+
+def test_tiles_of_two_sizes_at_one_magnification_keep_their_scale():
+    training = quick(site((256, 256), labels=[VESSEL]), site((1000, 1000), labels=[VESSEL])).training
+    assert not training.resize
+    assert training.spacing == pytest.approx((1.75, 1.75), rel=0.02)
+
+
+@pytest.mark.parametrize("given", [{"resize": False}, {"resize": True}, {"spacing": [2, 2]}])
+def test_a_job_that_sets_its_own_grid_gets_no_picture_size(given):
+    assert quick(SMALL_RETINA, LARGE_RETINA, training=given).training.picture_size is None
+
+
+def test_a_site_of_0_3_gets_no_picture_size():
+    sites = SMALL_RETINA, LARGE_RETINA
+    made = configure(named(sites), job_spec(sites), effort="quick", has_sites_of_0_3=True)
+    assert "pictureSize" not in made.spec["training"]
+
+
+def test_a_given_picture_size_resizes_and_is_named_in_the_warning():
+    plan = quick(SMALL_RETINA, training={"pictureSize": [125, 125]})
+    assert "0.80 for vessel; set a larger training.pictureSize" in ceiling_warning(plan, [SMALL_RETINA])
 
 
 def test_a_large_label_beside_a_thin_one_keeps_its_context():
