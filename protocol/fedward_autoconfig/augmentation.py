@@ -40,7 +40,7 @@ def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) ->
         reason = f"{_AXES[pool.dimensions][0]} mirroring could swap labels that belong to one side"
     elif draft.is_quick and gains_from_mirroring:
         mirror = [0]
-        reason = "no label belongs to one side; a short training gains from the fixed orientation of the other axes"
+        reason = "no label has a side along this axis; a short training gains from the fixed orientation of the others"
     elif draft.is_quick:
         mirror = []
         reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"

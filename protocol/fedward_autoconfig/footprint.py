@@ -26,6 +26,8 @@ _AT_ONCE = 70
 """MONAI's transforms, which resample in double precision."""
 _SCORING = 20
 """The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
+_RESIZING = 5
+"""A picture is resized by way of twice its width and height, which makes so many times its pixels."""
 _READING_S = 100e-9
 _WRITING_S = 70e-9
 """For each voxel of a compressed file and of the prepared scan, on one slow core."""
@@ -81,12 +83,13 @@ def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float =
     resampled = round(nonzero_fraction * resampled_voxels(scan, plan))
     kept = math.prod(shape) if (shape := plan.training.resized_shape) else resampled
     prepared_voxel = _IMAGE * channels + 1
-    held = scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE) + resampled * prepared_voxel
+    written = resampled + (_RESIZING * kept if plan.training.resize else 0)
+    held = scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE) + written * prepared_voxel
     return Footprint(
         preparing=held + _AT_ONCE * min(max(scan.voxels, resampled), MOST_VOXELS_AT_ONCE),
         scoring=_SCORING * scan.voxels,
         disk=kept * prepared_voxel,
-        cpu_s=channels * (_READING_S * scan.voxels + _WRITING_S * resampled),
+        cpu_s=channels * (_READING_S * scan.voxels + _WRITING_S * written),
     )
 
 

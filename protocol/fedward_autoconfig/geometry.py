@@ -68,7 +68,9 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
         return tuple(draft.get("training.patch") or _largest_patch(draft, pool, spacing, channels, outputs, capacity))
 
     spacing, reason = _native_spacing(pool)
-    if draft.is_quick:
+    if size := draft.get("training.pictureSize"):
+        spacing = [length / pixels for length, pixels in zip(pool.extent, size, strict=True)]
+    elif draft.is_quick:
         most_voxels = _QUICK_CROPS_PER_SCAN * math.prod(patch_at(spacing))
         if math.prod(pool.shape(spacing)) > 1.5 * most_voxels:  # a smaller gain is not worth the blur
             reason = f"coarser than the scans' {show_size(spacing)}, so that a small patch shows enough of a scan"
@@ -91,6 +93,20 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
 def choose_spacing(draft: Draft, spacing: list[float], reason: str) -> list[float]:
     """Choose `training.spacing`. With `training.resize` there is none, and the spacing only sizes the patch."""
     return spacing if draft.get("training.resize") else list(draft.choose("training.spacing", spacing, reason))
+
+
+def follow_picture_size(draft: Draft, pool: Pool) -> None:
+    """Choose `training.resize` for a job that sets `training.pictureSize`.
+
+    Raises:
+        ConfigurationError: the data or other fields rule that out.
+    """
+    if draft.get("training.pictureSize") is None:
+        return
+    if pool.dimensions != 2:
+        raise ConfigurationError("the data are volumes, and training.pictureSize is for 2D images; remove it")
+    if draft.get("training.spacing") or not draft.choose("training.resize", True, "the job sets training.pictureSize"):
+        raise ConfigurationError("training.pictureSize resizes; remove it, or training.spacing and training.resize")
 
 
 def check_dimensions(draft: Draft, pool: Pool) -> None:

@@ -216,7 +216,9 @@ def _may_mirror(draft: Draft, axis: object, *, has_same_regions: bool) -> bool:
 def _inherit_geometry(draft: Draft, earlier: Plan) -> None:
     inherit_field(draft, "training.patch", earlier.training.patch)
     # Each of the two replaces the other, and a model without either takes scans as they are.
-    if draft.get("training.spacing") is None and not draft.get("training.resize"):
+    if draft.get("training.pictureSize") is not None:
+        inherit_field(draft, "training.resize", earlier.training.resize or None)
+    elif draft.get("training.spacing") is None and not draft.get("training.resize"):
         inherit_field(draft, "training.spacing", earlier.training.spacing)
         inherit_field(draft, "training.resize", earlier.training.resize)
         draft.kept |= {"training.spacing", "training.resize"}

@@ -4,19 +4,29 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
+from collections.abc import Callable
+from statistics import geometric_mean
 
 from fedward_autoconfig.pool import Pool, pool_sites
 from fedward_autoconfig.resolution import Regions, trained_labels
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import Statistics
 
-_CLEARLY_CLOSER = 1.5
-"""Sites round a thickness to one digit, and their patients differ, so a smaller factor shows nothing."""
+_CLEAR_RATIO = 1.5
+"""The sites' patients differ, so a smaller ratio of thicknesses shows nothing."""
 
 
 def differs_in_resolution(regions: Regions | None, pool: Pool) -> bool:
-    """Return whether the sites' labels get clearly more alike in thickness if all pictures have one size."""
-    return _spread(regions, pool) > _CLEARLY_CLOSER * _spread(regions, at_one_size(pool))
+    """Return whether the sites' labels get clearly more alike in thickness if all pictures have one size.
+
+    If only some sites have a spacing, none suits all. It is then enough that the labels are alike at one size.
+    """
+    in_pixels = _spread(regions, pool, lambda site: site.spacing)
+    in_pictures = _spread(regions, pool, lambda site: site.extent)
+    if in_pixels is None or in_pictures is None:
+        return False
+    has_mixed_units = not all(site.is_in_pixels for site in pool.sites.values())
+    return in_pixels > _CLEAR_RATIO * in_pictures or (has_mixed_units and in_pictures < _CLEAR_RATIO)
 
 
 def at_one_size(pool: Pool) -> Pool:
@@ -27,7 +37,7 @@ def at_one_size(pool: Pool) -> Pool:
 def _stretched(site: Statistics, extent: tuple[float, ...]) -> Statistics:
     factors = [wanted / own for wanted, own in zip(extent, site.extent, strict=True)]
     spacing = tuple(step * factor for step, factor in zip(site.spacing, factors, strict=True))
-    mean = math.sqrt(math.prod(factors))
+    mean = geometric_mean(factors)
     labels = tuple(
         each.model_copy(update={"thickness": each.thickness and each.thickness * mean}) for each in site.labels
     )
@@ -35,12 +45,23 @@ def _stretched(site: Statistics, extent: tuple[float, ...]) -> Statistics:
     return site.model_copy(update={"extent": extent, "labels": labels, **spacings})
 
 
-def _spread(regions: Regions | None, pool: Pool) -> float:
-    """Return the ratio of a label's largest to its smallest thickness at any site, as a geometric mean over labels."""
-    thicknesses = defaultdict(list)
+def _spread(regions: Regions | None, pool: Pool, unit: Callable[[Statistics], tuple[float, ...]]) -> float | None:
+    """Return how many times thicker a label is at one site than at another, beyond what rounding explains.
+
+    This is the geometric mean over the labels that several sites have measured, or None without such a label.
+    """
+    bounds = defaultdict(list)
     for site in pool.sites.values():
+        length = geometric_mean(unit(site))
         for label in trained_labels(regions, site):
             if label.thickness:
-                thicknesses[label_name(label.name)].append(label.thickness)
-    ratios = [max(each) / min(each) for each in thicknesses.values() if len(each) > 1]
-    return math.prod(math.pow(ratio, 1 / len(ratios)) for ratio in ratios)
+                bounds[label_name(label.name)].append([each / length for each in _before_rounding(label.thickness)])
+    shared = [each for each in bounds.values() if len(each) > 1]
+    ratios = [max(low for low, _ in each) / min(high for _, high in each) for each in shared]
+    return geometric_mean(max(1.0, ratio) for ratio in ratios) if ratios else None
+
+
+def _before_rounding(thickness: float) -> tuple[float, float]:
+    """Return the range of values that a site shares as this one, with one digit: 9.5 to 15 for 10."""
+    digit = 10.0 ** math.floor(math.log10(thickness))
+    return max(thickness - digit / 2, 0.95 * digit), thickness + digit / 2

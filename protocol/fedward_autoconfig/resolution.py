@@ -12,6 +12,7 @@ from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels
 from fedward_protocol.datasets.statistics import COARSENINGS, LabelStatistics, Statistics
 from fedward_protocol.plan import Network, Plan
+from fedward_protocol.plan.base import LONGEST_SIDE
 
 _LEAST_CEILING = 0.9
 """A plan warns about labels whose masks keep less."""
@@ -90,12 +91,12 @@ def ceiling_warning(plan: Plan, sites: Iterable[Statistics]) -> str | None:
     low = {name: ceiling for name, ceiling in found.items() if round(ceiling, 2) < _LEAST_CEILING}
     if not low:
         return None
+    loss = f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}"
+    if LONGEST_SIDE in (training.resized_shape or ()):
+        return f"{loss}; export the pictures at one scale, and set training.resize to false"
     size = "training.pictureSize" if training.picture_size else "training.patch"
     remedy = f"a larger {size}" if training.resize else "a finer training.spacing"
-    return (
-        f"at this resolution even the true masks keep only a Dice of about {show_names(_shown(low))}; "
-        f"set {remedy}, or let the effort full choose it on GPUs"
-    )
+    return f"{loss}; set {remedy}, or let the effort full choose it on GPUs"
 
 
 def _shown(found: Mapping[str, float]) -> list[str]:

@@ -8,7 +8,7 @@ from fedward_autoconfig.augmentation import choose_augmentation, choose_mirror
 from fedward_autoconfig.channels import choose_channels
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import EarlierModel, inherit_field, names_brats
-from fedward_autoconfig.geometry import choose_geometry
+from fedward_autoconfig.geometry import choose_geometry, follow_picture_size
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.regions import choose_regions, declares_labels
@@ -29,6 +29,7 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     """Apply the rules, each after those that it depends on."""
     channels = choose_channels(draft, pool)
     outputs = choose_regions(draft, pool)
+    follow_picture_size(draft, pool)
     if uses_slices(draft, pool):
         geometry = choose_slices(draft, pool, outputs, memory_gib)
     else:

@@ -12,6 +12,7 @@ from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.resolution import Grid, ceilings, trained_labels
 from fedward_autoconfig.topology import Size
 from fedward_protocol.datasets.statistics import Statistics
+from fedward_protocol.plan.base import LONGEST_SIDE
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET, SLICE_NETWORKS
 
 _THICK_SLICES = 2
@@ -24,7 +25,6 @@ _MULTIPLE = 16
 """The network halves a slice four times."""
 _SMALLEST_SIDE = 4 * _MULTIPLE
 _CROP_PIXELS = {"quick": 128**2, "full": 512**2}
-_LONGEST_SIDE = 2048
 _KEPT_DICE = 0.985
 """Resampling leaves every label's masks this Dice, if the limits on crops allow it."""
 _FEWEST_PIXELS_ACROSS = 8
@@ -116,9 +116,7 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
     if trains_only_a_head:
         _choose_private_head(draft)
 
-    if draft.get("training.pictureSize") is not None:
-        draft.choose("training.resize", True, "the job sets training.pictureSize")
-    elif _resizes(draft, pool):
+    if _resizes(draft, pool):
         reason = "pictures have no physical scale, so each is shown whole, whatever its resolution"
         draft.choose("training.resize", True, reason)
     elif _needs_one_size(draft, pool):
@@ -224,13 +222,13 @@ def _needs_one_size(draft: Draft, pool: Pool) -> bool:
 
 def _choose_picture_size(draft: Draft, pool: Pool) -> None:
     """Resize all pictures to the smallest size that keeps their labels, within the limits on crops."""
-    reason = "the sites' pictures seem to show the same view: at one size, their labels are more alike in thickness"
+    reason = "by the thickness of their labels, the sites' pictures show the same view at different scales"
     draft.choose("training.resize", True, reason)
     alike = at_one_size(pool)
     whole = math.sqrt(math.prod(alike.extent) / _CROP_PIXELS[draft.effort])
-    step = _coarsest_step(draft, alike, (0, 1), whole)
+    step = max(_coarsest_step(draft, alike, (0, 1), whole), max(alike.extent) / LONGEST_SIDE)
     if whole > _NOTABLE_RATIO * step:
-        size = tuple(min(length, _LONGEST_SIDE) for length in alike.shape((step, step)))
+        size = alike.shape((step, step))
         draft.choose("training.pictureSize", size, "at the size of a crop, a label would lose too much")
 
 
@@ -313,7 +311,7 @@ def _patch(draft: Draft, shape: Size, plane: Sequence[int]) -> Size:
     """Return the median slice in multiples that the network accepts, cut on its longer side until it is affordable."""
     patch = [1] * len(shape)
     for axis in plane:
-        patch[axis] = min(max(2, round(shape[axis] / _MULTIPLE)) * _MULTIPLE, _LONGEST_SIDE)
+        patch[axis] = min(max(2, round(shape[axis] / _MULTIPLE)) * _MULTIPLE, LONGEST_SIDE)
     while math.prod(patch) > 1.15 * _CROP_PIXELS[draft.effort]:
         patch[max(plane, key=lambda axis: patch[axis])] -= _MULTIPLE
     return tuple(patch)

@@ -119,7 +119,8 @@ def configured(
     releases = [_release(each) for each in versions]
     has_sites_of_0_3 = any(each < (0, 4) for each in releases)
     job, inherited = _inheriting(job, earlier, statistics, has_sites_of_0_3=has_sites_of_0_3)
-    _check_deep_supervision(job.spec, versions)
+    if any(_release(each) < (0, 4) for each in versions if each):
+        _check_for_sites_of_0_3(job.spec)
     auto = job.spec.model.auto
     if auto is None:
         return job, inherited.choices
@@ -167,14 +168,19 @@ def _inheriting(
     return job, inherited
 
 
-def _check_deep_supervision(spec: FederatedJobSpec, versions: Iterable[str]) -> None:
-    """Refuse a network that a site of 0.3 would build, and whose stacked outputs it would then take for one."""
+def _check_for_sites_of_0_3(spec: FederatedJobSpec) -> None:
+    """Refuse what such a site cannot run. It would take the stacked outputs of deep supervision for one."""
     network = spec.model.network
-    if network is None or not network.args.get("deep_supervision") or spec.rounds.count == 0:
+    if network is not None and network.args.get("deep_supervision") and spec.rounds.count != 0:
+        field, cause = ("model", "network"), "the network has deep supervision"
+    elif spec.training.picture_size:
+        field, cause = ("training", "pictureSize"), "the job or its initial model has a size for pictures"
+    elif spec.training.optimizer.name == "Muon":
+        field, cause = ("training", "optimizer"), "the optimiser is Muon"
+    else:
         return
-    if any(_release(each) < (0, 4) for each in versions if each):
-        message = "the network has deep supervision, which needs version 0.4; upgrade older sites, or leave them out"
-        raise UnresolvableError(FieldError(("spec", "model", "network"), message))
+    message = f"{cause}, which needs version 0.4; upgrade older sites, or leave them out"
+    raise UnresolvableError(FieldError(("spec", *field), message))
 
 
 def _release(version: str) -> tuple[int, int]:

@@ -18,7 +18,8 @@ MOST_REGIONS = 512
 Name = Annotated[str, StringConstraints(pattern=r"^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$")]
 """A Kubernetes name: at most 63 lower-case letters, digits and hyphens."""
 
-Voxels = Annotated[int, Field(ge=1, le=2048)]
+LONGEST_SIDE = 2048
+Voxels = Annotated[int, Field(ge=1, le=LONGEST_SIDE)]
 Millimetres = Annotated[float, Field(gt=0, le=100)]
 
 RegionName = Annotated[str, Field(pattern=r"^[A-Za-z][A-Za-z0-9_.-]{0,31}$")]

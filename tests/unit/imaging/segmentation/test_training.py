@@ -131,6 +131,9 @@ def test_the_loss_of_resized_pictures_also_counts_each_by_itself():
 
     torch.testing.assert_close(found, wanted)
     torch.testing.assert_close(torch.autograd.grad(found, logits), torch.autograd.grad(wanted, logits))
+    of_crops = Training(activation="softmax", loss="DiceCE", resize=True, picture_size=(64, 64))
+    over_the_batch = DiceCELoss(**options, batch=True)(logits, truth)
+    torch.testing.assert_close(compute_loss(logits, truth.byte(), of_crops), over_the_batch)
 
 
 @pytest.mark.parametrize("activation", ["softmax", "sigmoid"])

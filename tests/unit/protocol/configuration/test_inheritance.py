@@ -70,6 +70,18 @@ def test_a_model_keeps_its_picture_size_unless_the_job_turns_resizing_off():
     assert "training.pictureSize" in " ".join(warnings)
 
 
+def test_a_picture_size_replaces_the_spacing_of_a_model():
+    plan, _ = planned(PICTURES, trained(PICTURES, training={"resize": False}), training={"pictureSize": [300, 200]})
+
+    assert (plan.training.resized_shape, plan.training.spacing) == ((300, 200), None)
+
+
+@pytest.mark.parametrize("training", [{"pictureSize": [300, 200]}, {"optimizer": {"name": "Muon"}}])
+def test_the_hub_refuses_what_a_site_of_0_3_does_not_know(training):
+    with pytest.raises(UnresolvableError, match="upgrade older sites"):
+        planned(PICTURES, versions=["0.3.0"], training=training)
+
+
 def test_what_a_model_did_without_is_not_added():
     network = {"name": "ResNetUNet"}
     data = {"modalities": ["ct"], "regions": {"liver": ["liver"]}}

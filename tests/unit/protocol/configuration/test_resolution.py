@@ -5,7 +5,7 @@ import math
 import pytest
 from tests.unit.protocol.configuration.factories import job_spec, named, plan_for, site
 
-from fedward_autoconfig import configure
+from fedward_autoconfig import ConfigurationError, configure
 from fedward_autoconfig.resolution import ceiling_warning
 from fedward_protocol.datasets.statistics import LabelStatistics
 
@@ -62,6 +62,38 @@ def test_tiles_of_two_sizes_at_one_magnification_keep_their_scale():
 @pytest.mark.parametrize("given", [{"resize": False}, {"resize": True}, {"spacing": [2, 2]}])
 def test_a_job_that_sets_its_own_grid_gets_no_picture_size(given):
     assert quick(SMALL_RETINA, LARGE_RETINA, training=given).training.picture_size is None
+
+
+@pytest.mark.parametrize(("step", "thickness"), [(1, 20), (0.0002, 0.002)], ids=["rounding", "unit"])
+def test_neither_rounding_nor_a_unit_passes_for_another_resolution(step, thickness):
+    small = site((300, 300), labels=[label("nucleus", 10, 0.98, 0.9, 0.8, 0.4)])
+    large = site((1000, 1000), (step, step), labels=[label("nucleus", thickness, 0.98, 0.9, 0.8, 0.4)])
+    assert not quick(small, large).training.resize
+
+
+def test_one_view_with_and_without_a_spacing_gets_one_size():
+    assert quick(LARGE_RETINA, RETINA_WITH_SPACING).training.picture_size
+
+
+def test_the_largest_picture_size_keeps_the_proportions_and_has_another_remedy():
+    large = site((8000, 4000), labels=[label("vessel", 8, 0.9, 0.7, 0.4, 0.1)], cases=90)
+    sites = large, site((2000, 1000), labels=[label("vessel", 2, 0.4, 0.1, 0, 0)])
+    plan = plan_for(*sites)
+    assert plan.training.picture_size == (2048, 1024)
+    assert ceiling_warning(plan, sites).endswith("set training.resize to false")
+
+
+def test_the_patch_of_a_dynunet_follows_the_picture_size():
+    plan = plan_for(LARGE_RETINA, model={"network": {"name": "DynUNet"}}, training={"pictureSize": [512, 512]})
+    assert plan.training.patch == plan.training.resized_shape == (512, 512)
+
+
+@pytest.mark.parametrize(
+    ("data", "given"), [(ABDOMEN, {}), (SMALL_RETINA, {"spacing": [1, 1]}), (SMALL_RETINA, {"resize": False})]
+)
+def test_a_picture_size_that_cannot_apply_is_refused(data, given):
+    with pytest.raises(ConfigurationError, match=r"training\.pictureSize.*remove"):
+        quick(data, training={"pictureSize": [256, 256], **given})
 
 
 def test_a_site_of_0_3_gets_no_picture_size():

@@ -147,22 +147,18 @@ def test_resized_pictures_keep_their_proportions():
 @pytest.mark.parametrize(
     ("other", "training"),
     [
+        (site((600, 400), (0.5, 0.5), labels=[lesion(thickness=6)]), {}),
         (site((600, 400), labels=[lesion(thickness=12)]), {}),
         (site((600, 400), labels=[lesion(thickness=90)], cases=90, nonzero_fraction=0.5), {}),
         (PICTURES, {"resize": False}),
         (PICTURES, {"spacing": [2, 2]}),
     ],
-    ids=["thin label", "masked", "turned off", "given spacing"],
+    ids=["thin in millimetres", "thin label", "masked", "turned off", "given spacing"],
 )
 def test_other_pictures_keep_their_scale(other, training):
     chosen = quick(PICTURES, other, training=training).training
     assert not chosen.resize
     assert chosen.spacing is not None
-
-
-def test_a_label_that_is_thin_in_millimetres_keeps_more_pixels_than_a_crop():
-    chosen = quick(PICTURES, site((600, 400), (0.5, 0.5), labels=[lesion(thickness=6)])).training
-    assert chosen.picture_size == pytest.approx((400, 267), rel=0.02)  # 8 of the label's 12 pixels
 
 
 def test_a_dynunet_gets_no_spacing_if_the_job_resizes():
