@@ -27,7 +27,7 @@ _AT_ONCE = 70
 _SCORING = 20
 """The masks of a region and a distance transform, for the scattered prediction of an untrained network."""
 _RESIZING = 5
-"""A picture is resized by way of twice its width and height, which makes so many times its pixels."""
+"""Pixels written for each pixel of a resized picture: itself, and four in a copy of twice the width and height."""
 _READING_S = 100e-9
 _WRITING_S = 70e-9
 """For each voxel of a compressed file and of the prepared scan, on one slow core."""

@@ -106,7 +106,8 @@ def follow_picture_size(draft: Draft, pool: Pool) -> None:
     if pool.dimensions != 2:
         raise ConfigurationError("the data are volumes, and training.pictureSize is for 2D images; remove it")
     if draft.get("training.spacing") or not draft.choose("training.resize", True, "the job sets training.pictureSize"):
-        raise ConfigurationError("training.pictureSize resizes; remove it, or training.spacing and training.resize")
+        other = "training.spacing" if draft.get("training.spacing") else "training.resize: false"
+        raise ConfigurationError(f"training.pictureSize conflicts with {other}; remove one of them")
 
 
 def check_dimensions(draft: Draft, pool: Pool) -> None:

@@ -1,4 +1,4 @@
-"""Tell whether larger pictures without a spacing show more of the body, or the same view in more pixels."""
+"""Estimate whether larger pictures without a spacing show more of the body, or the same view in more pixels."""
 
 from __future__ import annotations
 

@@ -222,7 +222,7 @@ def _needs_one_size(draft: Draft, pool: Pool) -> bool:
 
 def _choose_picture_size(draft: Draft, pool: Pool) -> None:
     """Resize all pictures to the smallest size that keeps their labels, within the limits on crops."""
-    reason = "by the thickness of their labels, the sites' pictures show the same view at different scales"
+    reason = "by the thickness of their labels, the sites' pictures probably show the same view at different scales"
     draft.choose("training.resize", True, reason)
     alike = at_one_size(pool)
     whole = math.sqrt(math.prod(alike.extent) / _CROP_PIXELS[draft.effort])

@@ -72,7 +72,8 @@ def _excess(split: SplitScores, metric: str, how: str) -> str:
 
 _REMEDIES = {
     _unlearnt: "Check the label's cases and size with fedward data check. For a small label set a finer "
-    "training.spacing or a larger training.pictureSize; otherwise add rounds, or train with --effort full.",
+    "training.spacing, or for resized pictures a larger training.pictureSize; otherwise add rounds, "
+    "or train with --effort full.",
     _too_large: "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
     _too_many_pieces: "Look at the predictions. If a label is always one piece, name it in training.largestComponent; "
     "otherwise add rounds, or train with --effort full.",
