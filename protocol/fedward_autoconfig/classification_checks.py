@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_autoconfig.draft import Choice, Draft
+from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import REASON, EarlierModel, inherit_field, outputs
 from fedward_autoconfig.settings import Settings
 from fedward_protocol import classifier
@@ -51,7 +51,7 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
         threshold = earlier.threshold_of(position)
         if target.get("threshold") is None and threshold is not None:
             target["threshold"] = threshold
-            draft.choices.append(Choice(f"data.targets[{position}].threshold", threshold, REASON))
+            draft.record(f"data.targets[{position}].threshold", threshold, REASON)
 
 
 def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:

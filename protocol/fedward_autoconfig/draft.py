@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
+from fedward_autoconfig.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
@@ -36,7 +37,10 @@ class Choice:
 
 
 class Draft:
-    """A copy of the user's spec, and the choices that were added to it. The arguments are those of `configure`."""
+    """A copy of the user's spec, and the choices that were added to it. The arguments are those of `configure`.
+
+    Every method that takes the path of a field raises `UnknownFieldError` for one that jobs do not have.
+    """
 
     def __init__(
         self,
@@ -49,7 +53,7 @@ class Draft:
         starts_from_resnet: bool = False,
         kept: Iterable[str] = (),
     ) -> None:
-        self.kept = set(kept)
+        self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet
         self.has_sites_of_0_2 = has_sites_of_0_2
         self.has_sites_of_0_3 = has_sites_of_0_3 or has_sites_of_0_2
@@ -96,10 +100,7 @@ class Draft:
 
     def get(self, field: str) -> Any:
         """Return the value of a field, or None if it has none yet."""
-        value: Any = self.spec
-        for key in field.split("."):
-            value = (value or {}).get(key)
-        return value
+        return read_field(self.spec, field)
 
     def choose(self, field: str, value: T, reason: str) -> T:
         """Set a field unless it has a value, and return the value that applies.
@@ -111,17 +112,35 @@ class Draft:
             return given
         if any(f"{field}.".startswith(f"{kept}.") for kept in self.kept):
             return value
-        *parents, key = field.split(".")
+        self.overwrite(field, value, reason)
+        return value
+
+    def overwrite(self, field: str, value: Any, reason: str) -> None:
+        """Set a field even if it has a value or is kept. This is for rules that complete a part of the user's value."""
+        *parents, key = keys_of(field)
         section = self.spec
         for parent in parents:
             section[parent] = section.get(parent) or {}
             section = section[parent]
         section[key] = _as_json(value)
-        self.choices.append(Choice(field, _as_json(value), reason))
-        return value
+        self.record(field, value, reason)
+
+    def record(self, field: str, value: Any, reason: str) -> None:
+        """Add a choice whose value a rule has already put into a list of the spec."""
+        self.choices.append(Choice(check_field(field), _as_json(value), reason))
+
+    def keep(self, *fields: str) -> None:
+        """Prevent later rules from adding anything to these fields, even if they are empty."""
+        self.kept.update(map(check_field, fields))
+
+    def has_chosen(self, field: str) -> bool:
+        """Return whether a rule has set a field."""
+        check_field(field)
+        return any(each.field == field for each in self.choices)
 
     def explain(self, field: str, text: str) -> None:
         """Add to the reason of a field, if the rules chose it."""
+        check_field(field)
         self.choices = [
             replace(each, reason=f"{each.reason}; {text}") if each.field == field else each for each in self.choices
         ]

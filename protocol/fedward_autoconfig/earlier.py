@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.fields import check_field
 from fedward_protocol.classifier import THRESHOLD, thresholds_by_target
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.plan import Frozen, Plan, Target
@@ -39,6 +40,7 @@ class EarlierModel:
 
 def inherit_field(draft: Draft, field: str, value: Any) -> None:
     """Give a job the earlier model's value, unless that is None or the job has its own."""
+    check_field(field)
     if value is not None:
         draft.choose(field, as_json(value), REASON)
 

@@ -110,8 +110,7 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
             "name its targets in this order, and leave out their classes"
         )
     if targets != draft.get("data.targets"):
-        draft.spec["data"]["targets"] = targets
-        draft.choices.append(Choice("data.targets", [dict(target) for target in targets], REASON))
+        draft.overwrite("data.targets", targets, REASON)
     _inherit_task(draft, task)
 
 
@@ -195,13 +194,12 @@ def _inherit_network(draft: Draft, earlier: Plan, *, has_same_axes: bool, has_sa
     given = draft.get("model.network") or {}
     whole = as_json(network) | given | {"args": args | given.get("args", {})}
     if whole != given:
-        draft.spec["model"]["network"] = whole
-        draft.choices.append(Choice("model.network", json.loads(json.dumps(whole)), REASON))
+        draft.overwrite("model.network", whole, REASON)
     if has_same_axes:
-        draft.kept.add("model.network")
-    if whole["args"].get("mirror_axis") is not None:  # prediction may mirror only what training does
+        draft.keep("model.network")
+    if draft.get("model.network.args.mirror_axis") is not None:  # prediction may mirror only what training does
         inherit_field(draft, "training.mirror", earlier.training.mirror)
-    if whole["args"].get("linear"):  # the encoder of such a network is frozen
+    if draft.get("model.network.args.linear"):  # the encoder of such a network is frozen
         inherit_field(draft, "model.trainable", earlier.model.trainable)
 
 
@@ -221,7 +219,7 @@ def _inherit_geometry(draft: Draft, earlier: Plan) -> None:
     elif draft.get("training.spacing") is None and not draft.get("training.resize"):
         inherit_field(draft, "training.spacing", earlier.training.spacing)
         inherit_field(draft, "training.resize", earlier.training.resize)
-        draft.kept |= {"training.spacing", "training.resize"}
+        draft.keep("training.spacing", "training.resize")
     if draft.get("training.resize"):
         inherit_field(draft, "training.pictureSize", earlier.training.picture_size)
 

@@ -92,7 +92,7 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
             return False
         inherit_field(draft, "data.regions", regions)
         if regions is None and not all(are_brats):
-            draft.kept |= {"data.regions", "data.labelValues"}
+            draft.keep("data.regions", "data.labelValues")
         else:
             inherit_field(draft, "data.labelValues", earlier.data.label_values)
     names = draft.get("data.regions") or BRATS_REGIONS

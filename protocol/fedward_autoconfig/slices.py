@@ -143,9 +143,8 @@ def choose_slices(draft: Draft, pool: Pool, outputs: int, memory_gib: float) -> 
 
 def choose_mirrored_prediction(draft: Draft) -> None:
     """Let a slice network that the rules chose also predict the mirror image, if it trains on mirrored slices."""
-    is_chosen = any(choice.field == "model.network.name" for choice in draft.choices)
     axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
-    if draft.has_slice_network and is_chosen and axes:
+    if draft.has_slice_network and draft.has_chosen("model.network.name") and axes:
         reason = "the mean with the prediction for the mirror image is a little better than either"
         draft.choose("model.network.args.mirror_axis", axes[0], reason)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, show_names
+from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
 
@@ -29,7 +29,7 @@ def choose_classes(draft: Draft, pool: Pool) -> None:
             positive = f", of which {classes[1]} is positive" if len(classes) == 2 else ""
             reasons.append(f"{target['name']}: the classes of all sites{positive}")
     if reasons:
-        draft.choices.append(Choice("data.targets", targets, "; ".join(reasons)))
+        draft.record("data.targets", targets, "; ".join(reasons))
 
 
 def names_show_positive(first: str, second: str) -> bool:

@@ -1,0 +1,109 @@
+"""The fields of a job that rules can name by a dotted path below `spec`, such as "training.optimizer.lr".
+
+These are the fields that decide the plan. The job's model belongs to the operator, which this package cannot import, so
+the paths derive from the sections that job and plan share. A test compares them with the job's model.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from difflib import get_close_matches
+from functools import cache
+from typing import Annotated, Any, get_args, get_origin
+
+from pydantic import BaseModel
+from pydantic.alias_generators import to_camel
+
+from fedward_protocol.plan import Model, Plan, Rounds
+
+NETWORK_ARGUMENTS = frozenset(
+    {
+        "deep_supervision",
+        "deep_supr_num",
+        "filters",
+        "img_size",
+        "in_channels",
+        "kernel_size",
+        "linear",
+        "mirror_axis",
+        "norm_name",
+        "out_channels",
+        "slice_axis",
+        "spatial_dims",
+        "strides",
+        "trained_blocks",
+        "upsample_kernel_size",
+    }
+)
+"""The keys of `model.network.args` that rules can name. The job's model itself accepts any key."""
+
+_SHARED_SECTIONS = ("aggregation", "data", "evaluation", "privacy", "seed", "study", "training", "transport")
+_ONLY_IN_JOBS = ("model.auto", "rounds.deadline", "rounds.grace", "rounds.minSites")
+_ONLY_IN_PLANS = ("model.bundle.files", "model.script.files", "rounds.deadlineS", "rounds.graceS")
+
+
+class UnknownFieldError(LookupError):
+    """A rule names a field that jobs do not have. This is a fault of the program, and not of the user's job."""
+
+
+def field_paths(annotation: Any, path: str) -> Iterator[str]:
+    """Yield the path of a field, and those of all fields within it. `[]` stands for any entry of a list."""
+    yield path
+    origin, arguments = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        yield from field_paths(arguments[0], path)
+    elif origin in (tuple, list):
+        yield from field_paths(arguments[0], f"{path}[]")
+    elif origin is None and isinstance(annotation, type) and issubclass(annotation, BaseModel):
+        for name, info in annotation.model_fields.items():
+            yield from field_paths(info.annotation, f"{path}.{info.alias or to_camel(name)}")
+    elif origin is not dict:  # the user chooses the keys of a mapping
+        for alternative in arguments:
+            yield from field_paths(alternative, path)
+
+
+@cache
+def known_fields() -> frozenset[str]:
+    """Return the paths that rules can name."""
+    sections = {name: Plan.model_fields[name].annotation for name in _SHARED_SECTIONS}
+    sections |= {"model": Model, "rounds": Rounds}
+    of_plans = {path for name, section in sections.items() for path in field_paths(section, name)}
+    arguments = (f"model.network.args.{name}" for name in NETWORK_ARGUMENTS)
+    return frozenset(of_plans.difference(_ONLY_IN_PLANS).union(_ONLY_IN_JOBS, arguments))
+
+
+def check_field(field: str) -> str:
+    """Return a path if rules can name it. It may lead through a list, as "data.targets[0].threshold" does.
+
+    Raises:
+        UnknownFieldError: they cannot.
+    """
+    if re.sub(r"\[\d+\]", "[]", field) not in known_fields():
+        close = get_close_matches(field, known_fields(), n=1)
+        suggestion = f"; did you mean {close[0]}?" if close else ""
+        raise UnknownFieldError(f"{field} is not among the fields of a job in {__name__}{suggestion}")
+    return field
+
+
+def keys_of(field: str) -> list[str]:
+    """Return the keys that lead from a spec to a field.
+
+    Raises:
+        UnknownFieldError: rules cannot name the field, or it lies within a list.
+    """
+    if "[" in check_field(field):
+        raise UnknownFieldError(f"{field} lies within a list; name the whole list")
+    return field.split(".")
+
+
+def read_field(spec: Mapping[str, Any], field: str) -> Any:
+    """Return the value of a field in a spec as camelCase JSON, or None if it has none.
+
+    Raises:
+        UnknownFieldError: as `keys_of`.
+    """
+    value: Any = spec
+    for key in keys_of(field):
+        value = (value or {}).get(key)
+    return value
