@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.pool import Pool
@@ -65,7 +66,7 @@ def choose_augmentation(draft: Draft, geometry: Geometry) -> None:
     else:
         settings = _FULL
         reason = "a long training overfits without varied geometry and intensities"
-    if not (draft.is_quick or draft.is_private or draft.has_sites_of_0_3):
+    if not (draft.is_quick or draft.is_private) and draft.can_use(Capability.BLUR):
         settings = settings | _OTHER_SCANNERS
     draft.choose("training.augmentation", settings, reason)
     for name, value in settings.items():  # completes an augmentation of which the user set a part

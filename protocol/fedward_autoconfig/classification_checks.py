@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import REASON, EarlierModel, inherit_field, outputs
 from fedward_autoconfig.settings import Settings
@@ -30,7 +31,7 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
     """Let a job that only evaluates decide as the earlier model did. A classifier has no regions."""
     _inherit_head(draft, earlier.plan)
-    if draft.only_evaluates and not draft.has_sites_of_0_3:
+    if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
         _inherit_thresholds(draft, earlier)
     return False
 
@@ -54,7 +55,7 @@ def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:
             draft.record(f"data.targets[{position}].threshold", threshold, REASON)
 
 
-def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
+def other_thresholds(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> Iterator[str]:
     """Warn if a job that only evaluates decides otherwise than the earlier model did."""
     if plan.rounds.count or outputs(plan.data.targets or ()) != outputs(earlier.plan.data.targets or ()):
         return
@@ -64,9 +65,8 @@ def other_thresholds(plan: Plan, earlier: EarlierModel) -> Iterator[str]:
         if target.threshold is not None and theirs not in (None, target.threshold):
             yield f"{subject} is {target.threshold:.3g}, but model.initial has {theirs:.3g}"
         elif target.threshold is None and theirs is not None:
-            yield (
-                f"{subject} is chosen again, although model.initial has {theirs:.3g}; "
-                "keeping it needs version 0.4 at every site, and no image of the job's own"
-            )
+            obstacle = capabilities.obstacle_to(Capability.THRESHOLD)
+            ending = f", because {obstacle}" if obstacle else "; give it in data.targets"
+            yield f"{subject} is chosen again, although model.initial has {theirs:.3g}{ending}"
         elif target.threshold is None and len(target.classes or ()) == 2:
             yield f"{subject} is chosen again, because none is recorded for model.initial; give it in data.targets"

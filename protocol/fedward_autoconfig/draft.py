@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability, with_older_sites
 from fedward_autoconfig.fields import check_field, keys_of, read_field
 from fedward_protocol.datasets.patient_split import estimate_training
 from fedward_protocol.datasets.statistics import Statistics
@@ -47,6 +48,7 @@ class Draft:
         given: Mapping[str, Any],
         effort: Effort,
         *,
+        capabilities: Capabilities = ALL_CAPABILITIES,
         has_sites_of_0_2: bool = False,
         has_sites_of_0_3: bool = False,
         has_pretrained: bool = True,
@@ -55,12 +57,25 @@ class Draft:
     ) -> None:
         self.kept = {check_field(field) for field in kept}
         self.starts_from_resnet = starts_from_resnet
-        self.has_sites_of_0_2 = has_sites_of_0_2
-        self.has_sites_of_0_3 = has_sites_of_0_3 or has_sites_of_0_2
+        self.capabilities = with_older_sites(capabilities, of_0_2=has_sites_of_0_2, of_0_3=has_sites_of_0_3)
         self.has_pretrained = has_pretrained
         self.spec: dict[str, Any] = _as_json(given)
         self.effort = effort
         self.choices: list[Choice] = []
+
+    def can_use(self, capability: Capability) -> bool:
+        """Return whether a rule may choose a setting that needs a capability."""
+        return capability in self.capabilities
+
+    @property
+    def has_sites_of_0_2(self) -> bool:
+        """This is kept for programs of earlier releases. Rules call `can_use`."""
+        return not self.can_use(Capability.TARGET_STATISTICS)
+
+    @property
+    def has_sites_of_0_3(self) -> bool:
+        """This is kept for programs of earlier releases. Rules call `can_use`."""
+        return not self.can_use(Capability.SCORE_NOISE)
 
     @property
     def is_quick(self) -> bool:

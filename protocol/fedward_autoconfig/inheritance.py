@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.channels import are_shared
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.earlier import REASON, as_json, inherit_field, names_brats, outputs
@@ -47,6 +48,7 @@ def inherit(
     earlier: EarlierModel | None,
     sites: Iterable[Statistics] = (),
     *,
+    capabilities: Capabilities = ALL_CAPABILITIES,
     has_sites_of_0_3: bool = False,
 ) -> Inheritance:
     """Fill the fields that a job of a built-in task leaves out with those of `model.initial`.
@@ -57,12 +59,13 @@ def inherit(
         given: the job's spec as camelCase JSON, with only what the user set. All of it is kept.
         earlier: the model of `model.initial`; None if nothing is known about it.
         sites: the statistics of the job's data set, as far as they are known.
-        has_sites_of_0_3: whether a site may be of version 0.3, which refuses a plan with a threshold.
+        capabilities: what the job can count on, which decides whether it can keep a threshold.
+        has_sites_of_0_3: an older way to limit `capabilities` to those of a site of version 0.3.
 
     Raises:
         ConfigurationError: the job would misread the outputs of a classifier.
     """
-    draft = Draft(given, "quick", has_sites_of_0_3=has_sites_of_0_3)
+    draft = Draft(given, "quick", capabilities=capabilities, has_sites_of_0_3=has_sites_of_0_3)
     task = earlier.plan.model.built_in_task if earlier else None
     if earlier is None or task is None or not _may_have(draft, task):
         return Inheritance(draft.spec)
@@ -119,7 +122,7 @@ def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
     return tuple(choice.field for choice in choices if choice.reason == REASON)
 
 
-def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
+def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> list[str]:
     """Return a warning for each setting with which a plan applies `model.initial` otherwise than its own job did."""
     task = plan.model.built_in_task
     if task is None or task is not earlier.plan.model.built_in_task:
@@ -139,7 +142,7 @@ def contradictions(plan: Plan, earlier: EarlierModel) -> list[str]:
         for field, value in own.items()
         if field in theirs and value != theirs[field]
     ]
-    warnings += rules_of(task).contradictions(plan, earlier)
+    warnings += rules_of(task).contradictions(plan, earlier, capabilities)
     if earlier.plan.model.local and not earlier.has_local_layers:
         local = ", ".join(earlier.plan.model.local)
         warnings.append(f"model.initial lacks the trained values of {local}, which stayed at its sites, so {effect}")

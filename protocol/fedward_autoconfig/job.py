@@ -9,6 +9,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft, Effort
 from fedward_autoconfig.pool import pool_sites
 from fedward_autoconfig.tasks import rules_of
@@ -32,6 +33,7 @@ def configure(
     effort: Effort,
     task: TaskName | None = None,
     memory_gib: float = 8,
+    capabilities: Capabilities = ALL_CAPABILITIES,
     has_sites_of_0_2: bool = False,
     has_sites_of_0_3: bool = False,
     has_pretrained: bool = True,
@@ -46,8 +48,9 @@ def configure(
         effort: "quick" for minutes on a CPU, "full" for a long training on GPUs.
         task: the job's, as a plan names it.
         memory_gib: memory for a training step at each site.
-        has_sites_of_0_2: whether a trainer may be of version 0.2, so that only its settings can be chosen.
-        has_sites_of_0_3: the same for version 0.3; `has_sites_of_0_2` implies it.
+        capabilities: what the job can count on; the rules choose no setting that needs more.
+        has_sites_of_0_2: an older way to limit `capabilities` to those of a site of version 0.2.
+        has_sites_of_0_3: the same for version 0.3.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether the weights of `model.initial` are known to be those of a ResNetUNet.
         kept: fields to which no rule may add anything, also if they are empty, as `inherit` returns them.
@@ -62,6 +65,7 @@ def configure(
     draft = Draft(
         given,
         effort,
+        capabilities=capabilities,
         has_sites_of_0_2=has_sites_of_0_2,
         has_sites_of_0_3=has_sites_of_0_3,
         has_pretrained=has_pretrained,

@@ -6,6 +6,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.topology import Size, Topology, plan_kernels, plan_strides
 from fedward_protocol.plan import Network
@@ -105,8 +106,8 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
         reason += "; the first work within slices"
     if draft.is_private:
         reason += "; narrow, because every parameter receives noise"
-    if draft.has_sites_of_0_2 and draft.is_quick:
-        reason += "; no pretrained network is considered, because a site or the job's image may have version 0.2"
+    if draft.is_quick and (obstacle := draft.capabilities.obstacle_to(Capability.SLICE_NETWORKS)):
+        reason += f"; no pretrained network is considered, because {obstacle.cause}"
     args: dict[str, Any] = {
         "filters": topology.filters,
         "kernel_size": topology.kernels,
@@ -125,8 +126,10 @@ def choose_network(draft: Draft, patch: Size, spacing: Sequence[float]) -> Topol
 
 def _further_heads(draft: Draft, stages: int) -> int:
     """Return how many lower stages of the decoder get a loss of their own: as in nnU-Net, all but the coarsest."""
+    if draft.is_quick or not draft.can_use(Capability.DEEP_SUPERVISION):
+        return 0
     # The heads would receive noise too, and other weights do not have them.
-    if draft.is_quick or draft.has_sites_of_0_3 or draft.has_noise or draft.get("model.initial") is not None:
+    if draft.has_noise or draft.get("model.initial") is not None:
         return 0
     is_wanted = draft.get("model.network.args.deep_supervision")
     if is_wanted is None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels
@@ -15,9 +16,9 @@ _FEWEST_CASES = 30
 def choose_postprocessing(draft: Draft, pool: Pool) -> None:
     """Choose `training.largestComponent`. The sites' validation cases decide later whether the model applies it."""
     # The votes come from validation patients, whom ε does not cover, and a frozen model could not take them.
-    if draft.has_noise or draft.has_sites_of_0_2 or draft.get("model.trainable") is not None:
+    if draft.has_noise or draft.get("model.trainable") is not None:
         return
-    if draft.get("evaluation.noise") is not None:
+    if draft.get("evaluation.noise") is not None or not draft.can_use(Capability.LARGEST_COMPONENT):
         return
     regions = draft.get("data.regions") or {}
     if single := [region for region, labels in regions.items() if _is_always_one_piece(labels, pool)]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft
 from fedward_protocol.plan import Data, DifferentialPrivacy, ScoreNoise, Training, metric_name
 from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
@@ -35,11 +36,11 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:
-    """Return whether all sites can read the setting, and the job's metric can leave with noise."""
+    """Return whether all gateways can add it, and the job's metric can leave with noise."""
     metric = metric_name(draft.get("evaluation.metric") or task.default_metric)
     regions = tuple(Data.model_validate(draft.get("data")).regions or ())
     is_trained = bool(draft.get("rounds.count") or draft.get("model.initial"))
-    return is_trained and can_have_noise(task, metric, regions) and not draft.has_sites_of_0_3
+    return is_trained and can_have_noise(task, metric, regions) and draft.can_use(Capability.SCORE_NOISE)
 
 
 def _least_mu(draft: Draft, task: BuiltInTask, patients: int) -> float:

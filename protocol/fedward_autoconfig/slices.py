@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_size
 from fedward_autoconfig.geometry import COARSEST_SPACING, Geometry, check_dimensions, choose_spacing, feature_capacity
 from fedward_autoconfig.magnification import at_one_size, differs_in_resolution
@@ -63,8 +64,10 @@ def uses_slices(draft: Draft, pool: Pool) -> bool:
     given = ("training.patch", "model.initial", "model.local", "model.trainable")
     if any(draft.get(field) not in (None, []) for field in given) or "exclude" in draft.filters:
         return False
+    if not draft.can_use(Capability.SLICE_NETWORKS):
+        return False
     # Noise on millions of parameters would erase the pretraining.
-    if draft.has_sites_of_0_2 or (draft.has_noise and not _trains_only_a_head(draft, pool)):
+    if draft.has_noise and not _trains_only_a_head(draft, pool):
         return False
     if not draft.is_quick and (draft.has_noise or not draft.has_pretrained):
         return False
@@ -178,7 +181,10 @@ def _choose_network(draft: Draft, pool: Pool, across: int | None, *, is_linear: 
     elif across is not None:
         reason = "an affordable 3D crop would show too little of a scan, so a 2D network segments one slice at a time"
     # A MobileNetUNet has no linear head, and was not measured from random weights.
-    needs_resnet = is_linear or draft.starts_from_resnet or draft.has_sites_of_0_3 or not draft.has_pretrained
+    needs_resnet = is_linear or draft.starts_from_resnet or not draft.has_pretrained
+    if not needs_resnet and (obstacle := draft.capabilities.obstacle_to(Capability.MOBILENET)):
+        needs_resnet = True
+        reason += f"; no {MOBILENET_UNET} is considered, because {obstacle.cause}"
     name = draft.choose("model.network.name", RESNET_UNET if needs_resnet else MOBILENET_UNET, reason)
     if across is not None:
         draft.choose(
@@ -214,7 +220,8 @@ def _may_resize(draft: Draft, pool: Pool) -> bool:
 
 def _needs_one_size(draft: Draft, pool: Pool) -> bool:
     """Return whether one spacing would show the same structures large at one site and small at another."""
-    if draft.has_sites_of_0_3 or draft.get("training.resize") is not None or not _may_resize(draft, pool):
+    is_open = draft.get("training.resize") is None and _may_resize(draft, pool)
+    if not (is_open and draft.can_use(Capability.PICTURE_SIZE)):
         return False
     return differs_in_resolution(draft.get("data.regions"), pool)
 

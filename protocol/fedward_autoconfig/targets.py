@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.classes import MOST_CLASSES, class_name
@@ -45,7 +46,8 @@ def _classes_at_sites(name: str, draft: Draft, pool: Pool) -> list[str]:
         target = statistics.target(name)
         if target is None:
             shared = show_names(each.name for each in statistics.targets)
-            older = ". A site before version 0.3 must be upgraded first" if draft.has_sites_of_0_2 else ""
+            obstacle = draft.capabilities.obstacle_to(Capability.TARGET_STATISTICS)
+            older = f". Targets may be missing because {obstacle}" if obstacle and obstacle.is_certain else ""
             raise ConfigurationError(
                 f'the statistics of {site} have no target {name} (they have: {shared}); list it under "targets" in '
                 f"dataset.json there, or give its classes in data.targets{older}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from fedward_autoconfig.capabilities import Capabilities
 from fedward_autoconfig.classification import configure_classification
 from fedward_autoconfig.classification_checks import classification_conflicts, inherit_classifier, other_thresholds
 from fedward_autoconfig.draft import Draft
@@ -40,7 +41,7 @@ class TaskRules:
     conflicts: Callable[[Settings], Iterable[tuple[str, str]]]
     cautions: Callable[[Plan, Sequence[Statistics]], Iterable[str]] = lambda *_: ()
     inherit: Callable[[Draft, EarlierModel, Sequence[Statistics]], bool] = lambda *_: False
-    contradictions: Callable[[Plan, EarlierModel], Iterable[str]] = lambda *_: ()
+    contradictions: Callable[[Plan, EarlierModel, Capabilities], Iterable[str]] = lambda *_: ()
 
 
 _ROWS: Mapping[TaskName, TaskRules] = {

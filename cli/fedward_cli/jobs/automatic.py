@@ -11,6 +11,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from fedward_autoconfig.capabilities import Capability, Obstacle
 from fedward_autoconfig.inheritance import inherited_fields
 from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
@@ -31,6 +32,9 @@ from fedward_protocol.tensors import Layout
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """These may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
+_NO_MOBILENET_WEIGHTS = Obstacle(
+    Capability.MOBILENET, "its pretrained weights are not available", "name a folder with them in FEDWARD_PRETRAINED"
+)
 
 
 def sourceless_spec(out: Path | None = None, targets: Sequence[Mapping[str, object]] = ()) -> dict[str, Any]:
@@ -82,8 +86,8 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         explicit, choices = complete()
         if out and (missing := _missing_weights(job.job, explicit, say)):
             is_mobilenet = _is_mobilenet(explicit)
-            if is_mobilenet:  # a folder that was filled for version 0.3 has the weights that its sites get
-                explicit, choices = complete(versions=["0.3"])
+            if is_mobilenet:  # the ResNet's weights may still be there
+                explicit, choices = complete(obstacles=[_NO_MOBILENET_WEIGHTS])
             if not is_mobilenet or _missing_weights(job.job, explicit, say):
                 say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {missing}")
                 explicit, choices = complete(has_pretrained=False)

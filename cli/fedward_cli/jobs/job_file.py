@@ -28,6 +28,7 @@ from fedward_operator.hub.defaults import with_defaults_of
 from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import (
     UnresolvableError,
+    capabilities_of,
     code_of,
     configured,
     given_fields,
@@ -137,7 +138,8 @@ class JobFile:
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
-        return [*cautions(given, plan, self.earlier, sites), *other_split(plan, self.earlier)]
+        capabilities = capabilities_of(self.job.spec)
+        return [*cautions(given, plan, self.earlier, sites, capabilities), *other_split(plan, self.earlier)]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.

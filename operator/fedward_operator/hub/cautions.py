@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.targets import names_show_positive
 from fedward_autoconfig.tasks import rules_of
@@ -16,7 +17,11 @@ CONDITION = "SettingsChecked"
 
 
 def cautions(
-    given: Mapping[str, Any], plan: Plan, earlier: EarlierModel | None, sites: Iterable[Statistics] = ()
+    given: Mapping[str, Any],
+    plan: Plan,
+    earlier: EarlierModel | None,
+    sites: Iterable[Statistics] = (),
+    capabilities: Capabilities = ALL_CAPABILITIES,
 ) -> list[str]:
     """Return the warnings about a plan.
 
@@ -25,8 +30,9 @@ def cautions(
         plan: what runs.
         earlier: the model of `model.initial`; None if there is none, or nothing is known about it.
         sites: the statistics of those that share them.
+        capabilities: those with which the plan was made.
     """
-    warnings = contradictions(plan, earlier) if earlier else []
+    warnings = contradictions(plan, earlier, capabilities) if earlier else []
     if "auto" not in given.get("model", {}):
         return warnings
     if task := plan.model.built_in_task:

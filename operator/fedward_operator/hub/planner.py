@@ -29,6 +29,7 @@ from fedward_operator.hub.observed import PlanNotes
 from fedward_operator.hub.planning import (
     FieldError,
     UnresolvableError,
+    capabilities_of,
     code_of,
     configured,
     given_fields,
@@ -180,7 +181,8 @@ class Planner:
         warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
         if warnings is not None:
             files["warnings.txt"] = warnings
-        if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values()):
+        capabilities = capabilities_of(spec, versions)
+        if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities):
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files
 

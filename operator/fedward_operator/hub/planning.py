@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
@@ -12,6 +11,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
+from fedward_autoconfig.capabilities import Capabilities, Obstacle
 from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -95,6 +95,7 @@ def configured(
     *,
     has_gpu: bool,
     versions: Iterable[str] = (),
+    obstacles: Iterable[Obstacle] = (),
     has_pretrained: bool = True,
     starts_from_resnet: bool = False,
     earlier: EarlierModel | None = None,
@@ -106,6 +107,7 @@ def configured(
         statistics: of the job's data set, by site.
         has_gpu: whether the trainers have GPUs, which decides the effort unless the job sets it.
         versions: of all sites of the job, also external ones; empty text for one that has not reported any.
+        obstacles: what else keeps the job from a capability, besides these versions and its own image.
         has_pretrained: whether pretrained weights are available for the first model.
         starts_from_resnet: whether `model.initial`, of which nothing else is known, has the tensors of a ResNetUNet.
         earlier: the model of `model.initial`, if it is known.
@@ -114,13 +116,9 @@ def configured(
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
     """
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
-    # The job's own image may be built on any release.
-    versions = list(versions) if job.spec.image is None else [""]
-    releases = [_release(each) for each in versions]
-    has_sites_of_0_3 = any(each < (0, 4) for each in releases)
-    job, inherited = _inheriting(job, earlier, statistics, has_sites_of_0_3=has_sites_of_0_3)
-    if any(_release(each) < (0, 4) for each in versions if each):
-        _check_for_sites_of_0_3(job.spec)
+    capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
+    job, inherited = _inheriting(job, earlier, statistics, capabilities)
+    _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto
     if auto is None:
         return job, inherited.choices
@@ -133,8 +131,7 @@ def configured(
             effort=auto.effort or ("full" if has_gpu else "quick"),
             task=task.name if task else None,
             memory_gib=memory_gib,
-            has_sites_of_0_2=any(each < (0, 3) for each in releases),
-            has_sites_of_0_3=has_sites_of_0_3,
+            capabilities=capabilities,
             has_pretrained=has_pretrained,
             starts_from_resnet=starts_from_resnet,
             kept=inherited.kept,
@@ -149,18 +146,23 @@ def configured(
     return job.model_copy(update={"spec": spec}), (*inherited.choices, *made.choices)
 
 
+def capabilities_of(spec: FederatedJobSpec, versions: Iterable[str] = ()) -> Capabilities:
+    """Return what a job can count on at sites of these versions. Without versions, the sites are of this release."""
+    return Capabilities.of_sites(versions, has_own_image=spec.image is not None)
+
+
 def given_fields(spec: FederatedJobSpec) -> dict[str, Any]:
     """Return the fields that are set, as camelCase JSON."""
     return spec.model_dump(mode="json", by_alias=True, exclude_unset=True, exclude_none=True)
 
 
 def _inheriting(
-    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], *, has_sites_of_0_3: bool
+    job: FederatedJob, earlier: EarlierModel | None, statistics: Mapping[str, Statistics], capabilities: Capabilities
 ) -> tuple[FederatedJob, Inheritance]:
     # Only automatic jobs wait for statistics, and the plan of any other must not depend on whether they have come.
     sites = statistics.values() if job.spec.model.auto else ()
     try:
-        inherited = inherit(given_fields(job.spec), earlier, sites, has_sites_of_0_3=has_sites_of_0_3)
+        inherited = inherit(given_fields(job.spec), earlier, sites, capabilities=capabilities)
     except ConfigurationError as error:
         raise UnresolvableError(FieldError(("spec", "data", "targets"), str(error))) from error
     if inherited.choices:
@@ -168,24 +170,11 @@ def _inheriting(
     return job, inherited
 
 
-def _check_for_sites_of_0_3(spec: FederatedJobSpec) -> None:
-    """Refuse what such a site cannot run. It would take the stacked outputs of deep supervision for one."""
-    network = spec.model.network
-    if network is not None and network.args.get("deep_supervision") and spec.rounds.count != 0:
-        field, cause = ("model", "network"), "the network has deep supervision"
-    elif spec.training.picture_size:
-        field, cause = ("training", "pictureSize"), "the job or its initial model has a size for pictures"
-    elif spec.training.optimizer.name == "Muon":
-        field, cause = ("training", "optimizer"), "the optimiser is Muon"
-    else:
-        return
-    message = f"{cause}, which needs version 0.4; upgrade older sites, or leave them out"
-    raise UnresolvableError(FieldError(("spec", *field), message))
-
-
-def _release(version: str) -> tuple[int, int]:
-    found = re.match(r"(\d+)\.(\d+)", version)
-    return (int(found[1]), int(found[2])) if found else (0, 0)
+def _check_capabilities(spec: FederatedJobSpec, capabilities: Capabilities) -> None:
+    """Refuse the settings that a site is known to be unable to run."""
+    conflicts = capabilities.conflicts(given_fields(spec))
+    if findings := [FieldError(("spec", *field.split(".")), text) for field, text in conflicts]:
+        raise UnresolvableError(*findings)
 
 
 def selected_sites(job: FederatedJob, sites: Mapping[str, Mapping[str, str]]) -> tuple[str, ...]:

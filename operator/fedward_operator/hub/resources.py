@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_operator import naming
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_operator.api.site import FederatedSiteStatus
@@ -158,7 +159,11 @@ def gpus_at(spec: FederatedJobSpec, offer: FederatedSiteStatus) -> int | None:
     if gpu is None or gpu.up_to is None:
         return None
     fewest = gpu.count
-    if script is not None and offer.gpus and offer.version.startswith(("0.1.", "0.2.")):
+    if (
+        script is not None
+        and offer.gpus
+        and Capabilities.of_sites([offer.version]).rules_out(Capability.FEWER_PROCESSES)
+    ):
         fewest = max(fewest, script.processes)  # its trainer cannot start fewer processes, so it rejects the job
     return max(fewest, min(offer.gpus, gpu.up_to))
 

@@ -133,6 +133,21 @@ def test_a_folder_of_weights_from_version_0_3_still_gives_a_pretrained_network(t
     assert "training uses a ResNetUNet" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize("available", [None, RESNET_18])
+def test_missing_weights_change_the_network_and_nothing_that_it_does_not_affect(available, tmp_path, monkeypatch):
+    if available:
+        copy = tmp_path / "weights" / available.name / "model.safetensors"
+        copy.parent.mkdir(parents=True)
+        copy.symlink_to(published(available))
+    monkeypatch.setenv("FEDWARD_PRETRAINED", str(tmp_path / "weights"))
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver()[:, :, 8], (4, 4)))
+
+    plan = start(tmp_path, "training.pictureSize=[96, 96]", "training.optimizer.name=Muon").plan
+
+    assert (plan.model.network.name, plan.model.network.pretrained) == ("ResNetUNet", available and available.name)
+    assert (plan.training.resized_shape, plan.training.optimizer.name) == ((96, 96), "Muon")
+
+
 @pytest.mark.torch
 def test_the_tensors_of_a_bare_file_tell_a_mobilenet_from_a_resnet(tmp_path):
     sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))

@@ -265,4 +265,4 @@ async def test_a_job_that_scores_has_the_preparation_and_threshold_of_its_weight
     assert (plan.data.modalities, plan.training.patch) == (("image",), (56, 42))
     assert plan.data.targets[0].threshold == threshold
     warning = find(hub.api.status["conditions"], "SettingsChecked")
-    assert warning is None if threshold else "is chosen again" in warning["message"]
+    assert warning is None if threshold else "a site has version 0.3" in warning["message"]

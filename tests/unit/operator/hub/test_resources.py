@@ -102,7 +102,7 @@ def test_a_site_job_is_in_the_sites_namespace_and_satisfies_the_schema():
 
 
 @pytest.mark.parametrize(
-    ("offered", "version", "gpus"), [(0, "0.3.0", 1), (2, "0.3.0", 2), (8, "0.3.0", 4), (2, "0.2.0", 4)]
+    ("offered", "version", "gpus"), [(0, "0.3.0", 1), (2, "0.3.0", 2), (8, "0.3.0", 4), (2, "0.2.0", 4), (2, "", 2)]
 )
 def test_a_site_gets_as_many_gpus_as_it_offers_within_the_jobs_range(offered, version, gpus):
     model = {"script": {"configMap": "code", "processes": 4}}

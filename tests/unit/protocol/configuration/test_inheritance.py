@@ -7,7 +7,7 @@ from tests.unit.protocol.configuration.test_classification import hospital
 from fedward_autoconfig.inheritance import EarlierModel
 from fedward_operator.api.job import FederatedJob
 from fedward_operator.hub.cautions import cautions
-from fedward_operator.hub.planning import UnresolvableError, configured, resolve
+from fedward_operator.hub.planning import UnresolvableError, capabilities_of, configured, resolve
 from fedward_protocol.datasets.statistics import LabelStatistics
 
 SCORES = {"count": 0}
@@ -34,7 +34,7 @@ def planned(statistics, earlier=None, model=None, versions=(), **given):
     written = FederatedJob.model_validate(document)
     job, _ = configured(written, named([statistics]), has_gpu=False, versions=versions, earlier=earlier)
     plan = resolve(job, {"north": {}}, None, "example.org", "e" * 64 if "initial" in model else None)
-    return plan, cautions(spec, plan, earlier)
+    return plan, cautions(spec, plan, earlier, capabilities=capabilities_of(written.spec, versions))
 
 
 def trained(statistics, thresholds=None, **given):

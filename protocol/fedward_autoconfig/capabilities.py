@@ -1,0 +1,177 @@
+"""What the sites of a job can do. Rules ask for a capability, and only this module compares versions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from enum import Enum, auto, unique
+from typing import Any
+
+from fedward_autoconfig.fields import read_field
+
+Release = tuple[int, int]
+"""The major and the minor number of a version."""
+
+
+class Provider(Enum):
+    """The software whose release decides whether a capability is there.
+
+    Attributes:
+        SITE: the site's operator, gateway and inspection. A job's own image replaces none of them.
+        TRAINER: the trainer image, which is the site's unless the job has its own.
+        BOTH: the trainer applies a setting, and the site refuses a plan in which it does not know that setting.
+    """
+
+    SITE = auto()
+    TRAINER = auto()
+    BOTH = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Requirement:
+    """What a capability needs, and how a job asks for it.
+
+    Attributes:
+        since: the first release that has it.
+        provider: the software that must be of that release or a later one.
+        subject: its name in a message, after "the job has".
+        field: the path of its setting, if the hub refuses a job that has the setting while a site is too old.
+        is_used: tells from the value of `field`, which is not None, whether the job needs the capability.
+        only_to_train: whether a job that only evaluates can do without it.
+    """
+
+    since: Release
+    provider: Provider
+    subject: str
+    field: str | None = None
+    is_used: Callable[[Any], bool] = lambda _: True
+    only_to_train: bool = False
+
+
+@unique
+class Capability(Enum):
+    """The table of everything that some release cannot do. A new field of jobs is one row that names that `field`."""
+
+    SLICE_NETWORKS = Requirement((0, 3), Provider.BOTH, "a pretrained network for slices")
+    LARGEST_COMPONENT = Requirement((0, 3), Provider.BOTH, "post-processing")
+    TARGET_STATISTICS = Requirement((0, 3), Provider.SITE, "classes from the sites' statistics")
+    FEWER_PROCESSES = Requirement((0, 3), Provider.BOTH, "more processes than a site has GPUs")
+
+    MOBILENET = Requirement((0, 4), Provider.BOTH, "a pretrained MobileNetUNet")
+    BLUR = Requirement((0, 4), Provider.BOTH, "blur")
+    THRESHOLD = Requirement((0, 4), Provider.BOTH, "a fixed threshold")
+    PICTURE_SIZE = Requirement((0, 4), Provider.BOTH, "a size for pictures", "training.pictureSize")
+    MUON = Requirement((0, 4), Provider.BOTH, "the optimiser Muon", "training.optimizer.name", lambda it: it == "Muon")
+    # A site passes on any argument of a network, but an older trainer would take the stacked outputs for one.
+    DEEP_SUPERVISION = Requirement(
+        (0, 4), Provider.TRAINER, "deep supervision", "model.network.args.deep_supervision", bool, only_to_train=True
+    )
+    # The gateway adds the noise. An older image refuses such a plan, which is safer than exact scores for every image.
+    SCORE_NOISE = Requirement((0, 4), Provider.SITE, "noise on its scores")
+
+    def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
+        """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""
+        row = self.value
+        if row.field is None or (row.only_to_train and read_field(spec, "rounds.count") == 0):
+            return False
+        value = read_field(spec, row.field)
+        return value is not None and row.is_used(value)
+
+
+@dataclass(frozen=True, slots=True)
+class Obstacle:
+    """Why a job cannot count on a capability.
+
+    Attributes:
+        capability: the one that is affected.
+        cause: a clause that can follow "because".
+        remedy: an instruction.
+        is_certain: False if the capability may be there. Rules then do not choose it, but the user may.
+    """
+
+    capability: Capability
+    cause: str
+    remedy: str
+    is_certain: bool = True
+
+    def __str__(self) -> str:
+        return f"{self.cause}; {self.remedy}"
+
+
+@dataclass(frozen=True, slots=True)
+class Capabilities:
+    """The set of capabilities that a job can count on: all but those with an obstacle."""
+
+    obstacles: tuple[Obstacle, ...] = ()
+
+    @classmethod
+    def of_sites(cls, versions: Iterable[str], *, has_own_image: bool = False) -> Capabilities:
+        """Return what all of some sites can do.
+
+        Args:
+            versions: of the sites; empty text for one that has not reported any.
+            has_own_image: whether the job replaces their trainer image with one whose release is unknown.
+        """
+        releases = [_release(version) for version in versions]
+        return cls(tuple(found for each in Capability for found in _obstacles(each, releases, has_own_image)))
+
+    def __contains__(self, capability: Capability) -> bool:
+        return self.obstacle_to(capability) is None
+
+    def obstacle_to(self, capability: Capability) -> Obstacle | None:
+        """Return why a capability is not in the set, or None if it is. A certain cause takes precedence."""
+        found = (each for each in self.obstacles if each.capability is capability)
+        return max(found, key=lambda each: each.is_certain, default=None)
+
+    def rules_out(self, capability: Capability) -> bool:
+        """Return whether a capability is known to be missing, and not merely unknown."""
+        obstacle = self.obstacle_to(capability)
+        return obstacle is not None and obstacle.is_certain
+
+    def with_obstacles(self, obstacles: Iterable[Obstacle]) -> Capabilities:
+        """Return the set without the capabilities that further obstacles affect."""
+        return Capabilities((*self.obstacles, *obstacles))
+
+    def conflicts(self, spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+        """Yield each field of a spec, as camelCase JSON, that needs a missing capability, with cause and remedy."""
+        for capability in Capability:
+            row = capability.value
+            if row.field is not None and self.rules_out(capability) and capability.is_needed_by(spec):
+                yield row.field, f"the job or its initial model has {row.subject}, but {self.obstacle_to(capability)}"
+
+
+ALL_CAPABILITIES = Capabilities()
+
+
+def with_older_sites(capabilities: Capabilities, *, of_0_2: bool, of_0_3: bool) -> Capabilities:
+    """Apply the released arguments `has_sites_of_0_2` and `has_sites_of_0_3`. New code passes capabilities."""
+    versions = ["0.2"] if of_0_2 else ["0.3"] if of_0_3 else []
+    return capabilities.with_obstacles(Capabilities.of_sites(versions).obstacles)
+
+
+def _obstacles(capability: Capability, releases: list[Release | None], has_own_image: bool) -> Iterator[Obstacle]:
+    row = capability.value
+    needed = _shown(row.since)
+    if has_own_image and row.provider is not Provider.SITE:
+        cause = f"the job's own image may be older than version {needed}"
+        remedy = "set it in the job if the image is new enough, or remove spec.image"
+        yield Obstacle(capability, cause, remedy, is_certain=False)
+    if has_own_image and row.provider is Provider.TRAINER:
+        return
+    oldest = min(filter(None, releases), default=row.since)
+    if oldest < row.since:
+        cause = f"a site has version {_shown(oldest)}, and {needed} is needed"
+        yield Obstacle(capability, cause, "upgrade older sites, or leave them out")
+    elif None in releases:
+        remedy = "create the job again once all its sites are connected"
+        yield Obstacle(capability, "a site has not reported its version", remedy, is_certain=False)
+
+
+def _release(version: str) -> Release | None:
+    found = re.match(r"(\d+)\.(\d+)", version)
+    return (int(found[1]), int(found[2])) if found else None
+
+
+def _shown(release: Release) -> str:
+    return ".".join(map(str, release))
