@@ -12,8 +12,14 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-VERSIONS = {"early 0.1.0": "91788e6", "0.1.0": "6f818f8", "0.2.0": "e22cf7d8", "0.3.0": "467c1fa3"}
-"""The commit of each release."""
+VERSIONS = {
+    "early 0.1.0": "91788e6",
+    "0.1.0": "6f818f8",
+    "0.2.0": "e22cf7d8",
+    "0.3.0": "467c1fa3",
+    "0.4.0": "0a8502be",
+}
+"""The commit of each release, the oldest first."""
 RELEASES = tuple(VERSIONS.values())
 FEDWARD = (sys.executable, "-c", "from fedward_cli.main import main; main()")
 ROOT = Path(__file__).resolve().parents[1]

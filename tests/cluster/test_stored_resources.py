@@ -39,6 +39,7 @@ OLD_FIELDS = {
 OLD_POLICY = resource("SitePolicy", "north", "default", POLICY | OLD_FIELDS)
 TODAYS_JOB = changed(AUTOMATIC, {"metadata.name": "new", "spec.training.augmentation.translation": 0.1})
 TODAYS_POLICY = resource("SitePolicy", "new", "default", POLICY | {"cpuFallback": True})
+NOISY_SUBGROUPS = {"noise": {"epsilon": 8, "delta": 1e-6}, "subgroups": {"sex": ["female", "male"]}}
 PART = changed(SITE_JOB, {"spec.resources.gpu.count": 1})
 HUB = (
     {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "fedward-hub"}, "data": {"authority": "ca"}},
@@ -147,44 +148,44 @@ def test_setting_a_default_changes_an_automatic_job(run):
         run(["apply", "-f", "-"], json.dumps(changed(AUTOMATIC, {"spec.training.batchSize": 1})))
 
 
-@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
-def test_resources_of_a_release_keep_every_field_and_can_be_applied_again(tmp_path, version):
+def documents_of(version):
+    """Return a job, a policy and a SiteJob, with fields that a version has added."""
     training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}
-    job = changed(AUTOMATIC, {"spec.training": training, "spec.resources.gpu.count": 1})
+    job = changed(AUTOMATIC, {"metadata.name": "private", "spec.training": training, "spec.resources.gpu.count": 1})
     policy = resource("SitePolicy", "north", "default", POLICY | {"privacy": {"minCases": 5}, "keepModels": 3})
-    definitions = [releases.unpacked(releases.VERSIONS[version]) / "charts/common/files/crds"]
-
-    with upgraded(tmp_path, definitions, (job, policy, PART)) as run:
-        assert write_status(run, "fjob", "automatic", planDigest="a" * 64)["training"].items() >= training.items()
-        stored = SitePolicySpec.model_validate(write_status(run, "spol", "north", running=1))
-        assert (stored.privacy.min_cases, stored.keep_models) == (5, 3)
-        for command in (["apply"], ["replace"]):
-            for document in (job, policy, PART):
-                run([*command, "-f", "-"], json.dumps(document))
-        with pytest.raises(ClusterError, match="immutable"):
-            run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.training.augmentation.translation": 0.1})))
+    if version in releases.since("0.4.0"):
+        job = changed(job, {"spec.evaluation": NOISY_SUBGROUPS, "spec.data.testFraction": 0.2})
+        policy = changed(policy, {"spec.privacy.evaluation": {"maxEpsilon": 8, "subgroups": ["sex"]}})
+    return job, policy, PART
 
 
-def test_the_jobs_in_a_dump_of_version_0_3_are_restored_as_the_same_jobs(tmp_path):
+def check_fields_are_kept(run, documents):
+    job, policy, _ = documents
+    spec = write_status(run, "fjob", "private", planDigest="a" * 64)
+    assert spec["training"].items() >= job["spec"]["training"].items()
+    assert spec.get("evaluation", {}).items() >= job["spec"].get("evaluation", {}).items()
+    written = write_status(run, "spol", "north", running=1)
+    stored = SitePolicySpec.model_validate(written)
+    assert (stored.privacy.min_cases, stored.keep_models) == (5, 3)
+    assert written["privacy"].get("evaluation", {}).items() >= policy["spec"]["privacy"].get("evaluation", {}).items()
+    for command in (["apply"], ["replace"]):
+        for document in documents:
+            run([*command, "-f", "-"], json.dumps(document))
+    with pytest.raises(ClusterError, match="immutable"):
+        run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.training.augmentation.translation": 0.1})))
+
+
+def check_dump_is_restored(run, dump):
     """A new default in the definition of jobs would change the digest in their records, and they would start over."""
-    release = releases.VERSIONS["0.3.0"]
-    tree, dump = releases.unpacked(release), tmp_path / "hub.json"
+    run(["delete", "fjob/stored", "fjob/automatic", "secret/ca"])
+    run(["apply", "--server-side", "--force-conflicts", "-f", str(dump)])
 
-    def back_up(plane):
-        variables = environment(plane) | {"PYTHONPATH": releases.environment(release)["PYTHONPATH"]}
-        command = [sys.executable, "-c", RECORD_AND_DUMP, "dump", "-n", "default"]
-        dump.write_bytes(subprocess.check_output(command, env=variables, cwd=tree))
-
-    with upgraded(tmp_path, [tree / "charts/common/files/crds"], (*HUB, JOB, AUTOMATIC), back_up) as run:
-        run(["delete", "fjob/stored", "fjob/automatic", "secret/ca"])
-        run(["apply", "--server-side", "--force-conflicts", "-f", str(dump)])
-
-        assert b64decode(json.loads(run(["get", "secret", "ca", "-o", "json"]))["data"]["tls.key"]) == b"its key"
-        restored = {}
-        for name in ("stored", "automatic"):
-            record = read_record(json.loads(run(["get", "fjob", name, "-o", "json"])))
-            FederatedJobSpec.model_validate(write_status(run, "fjob", name, **restored_status(record)))
-            restored[name] = json.loads(run(["get", "fjob", name, "-o", "json"]))["status"]
+    assert b64decode(json.loads(run(["get", "secret", "ca", "-o", "json"]))["data"]["tls.key"]) == b"its key"
+    restored = {}
+    for name in ("stored", "automatic"):
+        record = read_record(json.loads(run(["get", "fjob", name, "-o", "json"])))
+        FederatedJobSpec.model_validate(write_status(run, "fjob", name, **restored_status(record)))
+        restored[name] = json.loads(run(["get", "fjob", name, "-o", "json"]))["status"]
 
     running, completed = restored["stored"], restored["automatic"]
     assert (running["jobUid"], running["planDigest"], running["attempt"]) == ("the uid of stored", "d" * 64, 2)
@@ -195,3 +196,23 @@ def test_the_jobs_in_a_dump_of_version_0_3_are_restored_as_the_same_jobs(tmp_pat
     )
     assert "Completed" in [each["type"] for each in completed["conditions"]]
     assert running["model"]["round"] == completed["model"]["round"] == 1
+
+
+@pytest.mark.parametrize("version", releases.since("0.2.0"))
+def test_resources_of_a_release_keep_every_field_and_its_dump_restores_the_same_jobs(tmp_path, version):
+    commit = releases.VERSIONS[version]
+    tree, dump = releases.unpacked(commit), tmp_path / "hub.json"
+    has_dumps = version in releases.since("0.3.0")
+
+    def back_up(plane):
+        if has_dumps:
+            variables = environment(plane) | {"PYTHONPATH": releases.environment(commit)["PYTHONPATH"]}
+            command = [sys.executable, "-c", RECORD_AND_DUMP, "dump", "-n", "default"]
+            dump.write_bytes(subprocess.check_output(command, env=variables, cwd=tree))
+
+    documents = documents_of(version)
+    dumped = (*HUB, JOB, AUTOMATIC) if has_dumps else ()
+    with upgraded(tmp_path, [tree / "charts/common/files/crds"], (*documents, *dumped), back_up) as run:
+        check_fields_are_kept(run, documents)
+        if has_dumps:
+            check_dump_is_restored(run, dump)

@@ -18,9 +18,11 @@ from tests import releases
 
 pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 
-OLD = os.environ.get("FEDWARD_UPGRADE_FROM", "0.3.0")
-RELEASE = releases.VERSIONS[OLD]
 NEW = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+# Images are told apart by their tags, so the previous release is the last one with another version than the checkout.
+PREVIOUS = [version for version in releases.VERSIONS if version != NEW][-1]
+OLD = os.environ.get("FEDWARD_UPGRADE_FROM", PREVIOUS)
+RELEASE = releases.VERSIONS[OLD]
 SITES = ("north", "west")
 AT_SITE = ("operator", "gateway", "trainer")
 AT_HUB = (*AT_SITE, "aggregator", "ingress-proxy")

@@ -1,7 +1,6 @@
 """Plans and models that version 0.2.0 wrote keep their meaning."""
 
-import subprocess
-import sys
+import json
 
 import numpy as np
 import pytest
@@ -16,17 +15,30 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import longer_plan
 from fedward_cli.local.numbering import is_run_of
 
+SETTINGS = {
+    "automatic": ["model.auto={}"],
+    "with settings whose defaults have changed": [
+        "model.network.name=UNet",
+        "data.modalities=[CTA]",
+        "data.regions={liver: [liver]}",
+        "evaluation.metric=hd95",
+    ],
+}
+
 BEGIN = """
-import sys
+import json, sys
 from pathlib import Path
 from fedward_cli.automatic import configure_job
 from fedward_cli.job_file import load_job
 from fedward_cli.runs.folder import Folder, begin
 
-folder = Folder(Path("out"))
-folder.make()
-job = load_job(None, sys.argv[1:], {"north": Path("north")}, spec={"model": {}, "data": {"dataset": "data"}})
-begin(folder, configure_job(job, print))
+root = Path(sys.argv[1])
+for name, settings in json.loads(sys.argv[2]).items():
+    folder = Folder(root / name)
+    folder.make()
+    spec = {"model": {}, "data": {"dataset": "data"}}
+    job = load_job(None, [*settings, "rounds.count=2"], {"north": root / "north"}, spec=spec)
+    begin(folder, configure_job(job, print))
 """
 
 DELIVER_AND_PREDICT = """
@@ -51,27 +63,23 @@ for name, plan in plans.items():
     assert models.predict(model, root / "scans", "--out", root / name / "labels") == 0
 """
 
-RELEASE = releases.VERSIONS["0.2.0"]
+
+@pytest.fixture(scope="module")
+def begun(tmp_path_factory):
+    root = tmp_path_factory.mktemp("begun")
+    write_site(root / "north")
+    releases.run_python("0.2.0", BEGIN, root, json.dumps(SETTINGS))
+    return root
 
 
-@pytest.mark.parametrize(
-    "settings",
-    [
-        ["model.auto={}"],
-        ["model.network.name=UNet", "data.modalities=[CTA]", "data.regions={liver: [liver]}", "evaluation.metric=hd95"],
-    ],
-    ids=["automatic", "with settings whose defaults have changed"],
-)
-def test_the_same_command_resumes_and_continues_the_stored_plan(tmp_path, settings):
+@pytest.mark.parametrize("name", SETTINGS)
+def test_the_same_command_resumes_and_continues_the_stored_plan(begun, name):
     def job(rounds):
         spec = {"model": {}, "data": {"dataset": "data"}}
-        given = load_job(None, [*settings, f"rounds.count={rounds}"], {"north": tmp_path / "north"}, spec=spec)
+        given = load_job(None, [*SETTINGS[name], f"rounds.count={rounds}"], {"north": begun / "north"}, spec=spec)
         return configure_job(given, print, folder.out)
 
-    write_site(tmp_path / "north")
-    command = [sys.executable, "-c", BEGIN, *settings, "rounds.count=2"]
-    subprocess.run(command, env=releases.environment(RELEASE), cwd=tmp_path, check=True)
-    folder = Folder(tmp_path / "out")
+    folder = Folder(begun / name)
     (folder.out / "rounds.jsonl").write_text('{"round": 1, "openedAt": 0, "closedAt": 1}\n')
     stored = folder.read_plan()
 
@@ -84,8 +92,7 @@ def test_the_same_command_resumes_and_continues_the_stored_plan(tmp_path, settin
 @pytest.mark.torch
 def test_a_model_and_its_bundle_predict_the_same_voxels(tmp_path):
     write_site(tmp_path / "north")
-    command = [sys.executable, "-c", DELIVER_AND_PREDICT, tmp_path]
-    subprocess.run(command, env=releases.environment(RELEASE), cwd=releases.unpacked(RELEASE), check=True)
+    releases.run_python("0.2.0", DELIVER_AND_PREDICT, tmp_path)
 
     for name in ("automatic", "resampled", "cta"):
         before = voxels(tmp_path / name / "labels/a.nii.gz")

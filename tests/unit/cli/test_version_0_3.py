@@ -1,9 +1,7 @@
-"""Plans, cohorts, statistics, tokens and models that version 0.3.0 wrote keep their meaning."""
+"""Plans, cohorts, statistics, tokens and models that version 0.3.0 or a later one wrote keep their meaning."""
 
 import csv
 import json
-import subprocess
-import sys
 
 import numpy as np
 import pytest
@@ -26,7 +24,9 @@ from fedward_protocol.datasets.inspection import Report
 from fedward_protocol.job_token import verify
 from fedward_protocol.plan import Data
 
-RELEASE = releases.VERSIONS["0.3.0"]
+VERSIONS = releases.since("0.3.0")
+SLICE_NETWORKS = {"0.3.0": "ResNetUNet", "0.4.0": "MobileNetUNet"}
+"""What each version's automatic jobs train on slices."""
 SETTINGS = {
     "segmentation": ("north", ["model.auto={}"]),
     "classification": ("pictures", ["model.auto={}", "data.targets=[{name: diagnosis}]"]),
@@ -37,7 +37,11 @@ import json, os, sys
 from pathlib import Path
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.job_file import load_job
-from fedward_cli.runs.folder import Folder, begin
+try:
+    from fedward_cli.folders.run import Folder
+    from fedward_cli.local.attempts import begin
+except ImportError:  # 0.3.0
+    from fedward_cli.runs.folder import Folder, begin
 from fedward_imaging.datasets.dataset import load
 from fedward_node.trainer.inspection import write_report
 from fedward_protocol.datasets import enrolment, inspection
@@ -72,8 +76,12 @@ from pathlib import Path
 import fedward, numpy
 from safetensors.numpy import load_file, save_file
 from fedward.job_file import VARIABLE, Job
-from fedward_cli.runs.bundles import write_classifier_bundle
-from fedward_cli.runs.folder import Folder
+try:
+    from fedward_cli.folders.bundles import write_classifier_bundle
+    from fedward_cli.folders.run import Folder
+except ImportError:  # 0.3.0
+    from fedward_cli.runs.bundles import write_classifier_bundle
+    from fedward_cli.runs.folder import Folder
 from fedward_node.trainer.programs import classification
 from fedward_protocol.classifier import scored_classes
 from tests.unit.cli import trained_models as models
@@ -81,10 +89,24 @@ from tests.unit.imaging.classification.factories import classifier_plan
 from tests.unit.node.trainer import brats_folders, program_agent
 
 root = Path(sys.argv[1])
+random = numpy.random.default_rng(0)
 brats_folders.save(root / "scans/a.nii.gz", models.draw()[0], models.AFFINE)
-plan = models.organ_plan(values=models.VALUES, spacing=[2, 2, 2])
-model = models.deliver(root / "organs", plan, program_agent.create_model(plan, root))
-assert models.predict(model, root / "scans", "--out", root / "labels") == 0
+slices = models.organ_plan(values=models.VALUES, patch=[32, 32, 1], spacing=[1, 1, 8])
+network = slices.model.model_validate({"network": {"name": sys.argv[2]}})
+plans = {
+    "volumes": models.organ_plan(values=models.VALUES, spacing=[2, 2, 2]),
+    "slices": slices.model_copy(update={"model": network}),
+}
+for name, plan in plans.items():
+    (root / name).mkdir()
+    first = program_agent.create_model(plan, root / name)
+    if plan is plans["slices"]:  # a new head finds nothing, which would hide any change
+        weights = load_file(first)
+        head = {key: each.shape for key, each in weights.items() if each.shape[:1] == (len(models.REGIONS),)}
+        drawn = {key: random.normal(0, len(shape) > 1, shape).astype("f") for key, shape in head.items()}
+        save_file(weights | drawn, first)
+    model = models.deliver(root / name / "model", plan, first)
+    assert models.predict(model, root / "scans", "--out", root / name / "labels") == 0
 
 plan = classifier_plan(args={"trained_blocks": 1})
 folder = Folder(root / "classifier")
@@ -94,25 +116,19 @@ os.environ[VARIABLE] = str(root / "job.json")
 fedward.job.cache_clear()
 with contextlib.suppress(SystemExit):
     classification.main()
-random = numpy.random.default_rng(0)  # a new head is zero, which would hide any change
-weights = load_file(folder.model)
+weights = load_file(folder.model)  # a new head is zero, which would hide any change
 save_file({name: each + random.normal(0, 0.02, each.shape).astype("f") for name, each in weights.items()}, folder.model)
 write_classifier_bundle(folder, plan, {each.key: 0.01 for each in scored_classes(plan.data.targets)})
 assert models.predict(folder.bundle, root / "pictures/images", "--out", root / "classes") == 0
 """
 
 
-def in_release(code, *arguments):
-    command = [sys.executable, "-c", code, *arguments]
-    subprocess.run(command, env=releases.environment(RELEASE), cwd=releases.unpacked(RELEASE), check=True)
-
-
-@pytest.fixture(scope="module")
-def stored(tmp_path_factory):
+@pytest.fixture(scope="module", params=VERSIONS)
+def stored(tmp_path_factory, request):
     root = tmp_path_factory.mktemp("stored")
     write_site(root / "north")
     write_pictures(root / "pictures", 0, 12)
-    in_release(STORE, root, json.dumps(SETTINGS))
+    releases.run_python(request.param, STORE, root, json.dumps(SETTINGS))
     return root
 
 
@@ -162,18 +178,20 @@ def test_a_job_token_is_valid(stored):
 
 
 @pytest.mark.torch
-def test_a_segmentation_and_a_classifier_predict_the_same(tmp_path):
+@pytest.mark.parametrize("version", VERSIONS)
+def test_segmentations_and_a_classifier_predict_the_same(tmp_path, version):
     def classes(folder):
         with (folder / "predictions.csv").open(encoding="utf-8-sig", newline="") as file:
             return [(row["predicted"], float(row["probability_malignant"])) for row in csv.DictReader(file)]
 
     write_pictures(tmp_path / "pictures", 0, 2)
-    in_release(DELIVER_AND_PREDICT, tmp_path)
+    releases.run_python(version, DELIVER_AND_PREDICT, tmp_path, SLICE_NETWORKS[version])
 
-    before = voxels(tmp_path / "labels/a.nii.gz")
-    assert len(np.unique(before)) > 1
-    assert predict(tmp_path / "organs", tmp_path / "scans", "--out", tmp_path / "labels today") == 0
-    assert np.array_equal(voxels(tmp_path / "labels today/a.nii.gz"), before)
+    for folder in (tmp_path / "volumes", tmp_path / "slices"):
+        before = voxels(folder / "labels/a.nii.gz")
+        assert len(np.unique(before)) > 1
+        assert predict(folder / "model", tmp_path / "scans", "--out", folder / "labels today") == 0
+        assert np.array_equal(voxels(folder / "labels today/a.nii.gz"), before), folder.name
 
     bundle = Folder(tmp_path / "classifier").bundle
     assert predict(bundle, tmp_path / "pictures/images", "--out", tmp_path / "classes today") == 0

@@ -1,5 +1,6 @@
 """Custom resources and job files of earlier releases."""
 
+import functools
 import json
 
 import pytest
@@ -17,13 +18,18 @@ from fedward_operator.api.policy import SitePolicySpec
 CLIP = {"name": "normClip", "maxNorm": 50}
 
 
+@functools.cache
+def released_fields(release, plural):
+    folder = "operator/crds" if release == "91788e6" else "charts/common/files/crds"
+    released = yaml.load((releases.unpacked(release) / folder / f"{plural}.yaml").read_text(), yaml.CSafeLoader)
+    return dict(fields(released["spec"]["versions"][0]["schema"]["openAPIV3Schema"]))
+
+
 @pytest.mark.parametrize("release", releases.RELEASES)
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
 def test_every_released_field_and_value_still_exists(release, kind):
-    folder = "operator/crds" if release == "91788e6" else "charts/common/files/crds"
-    released = yaml.safe_load((releases.unpacked(release) / folder / f"{kind.plural}.yaml").read_text())
     today = dict(fields(schema_of(kind)))
-    for path, schema in fields(released["spec"]["versions"][0]["schema"]["openAPIV3Schema"]):
+    for path, schema in released_fields(release, kind.plural).items():
         assert today[path].get("type") == schema.get("type"), path
         assert set(today[path].get("enum", ())) >= set(schema.get("enum", ())), path
 
@@ -69,7 +75,6 @@ def test_the_first_examples_load():
 @pytest.mark.parametrize("release", releases.RELEASES[1:])
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.name)
 def test_the_api_server_adds_no_field_that_an_earlier_operator_refuses(kind, release):
-    file = releases.unpacked(release) / f"charts/common/files/crds/{kind.plural}.yaml"
-    released = dict(fields(yaml.safe_load(file.read_text())["spec"]["versions"][0]["schema"]["openAPIV3Schema"]))
+    released = released_fields(release, kind.plural)
     defaulted = {path for path, schema in fields(schema_of(kind)) if "default" in schema}
     assert not [path for path in defaulted - released.keys() if path.rpartition(".")[0] in released]

@@ -1,6 +1,7 @@
-"""Whatever a release offered still exists: fields, chart values, commands, flags, metrics and Python names."""
+"""Whatever a release offered still exists: fields, chart values, commands, flags, metrics, wire, Python names."""
 
 import ast
+import functools
 import importlib
 import inspect
 import json
@@ -10,6 +11,7 @@ import sys
 
 import pytest
 import yaml
+from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from tests import releases
 from tests.releases import RELEASES, ROOT, VERSIONS
 
@@ -20,10 +22,18 @@ OFFERED = {
         "fedward_cli.data.split": {"Part", "SplitResult", "split_dataset"},
         "fedward_protocol.plan": {"Plan"},
     },
+    "0.4.0": {
+        "fedward": {"Federation", "Job", "Scores", "Split", "Task", "classification", "connect", "job", "per_case"},
+        "fedward_cli.api": {"InputError", "Measurement", "Run", "RunFailedError", "open_run", "run"},
+        "fedward_cli.data.split": {"Part", "SplitResult", "split_dataset"},
+        "fedward_protocol.plan": {"Plan"},
+    },
 }
 """The Python names of each release's manual, by module. Before 0.3.0, every public name was offered."""
 ENTRY_POINTS = ("fedward_node.trainer.__main__", "fedward_imaging.training.pretrained")
 """The modules that the manual runs with `python -m`."""
+RENAMED_MESSAGES = {"Vitals": "Throughput"}
+"""The name of a message is not sent."""
 
 COMMANDS = """
 import typer
@@ -82,10 +92,47 @@ def metrics(tree):
         yield from (f"{name}.{each}" for each in (kind, *re.findall(r"`(\w+)`", labels)))
 
 
+def todays_name(message):
+    return ".".join(RENAMED_MESSAGES.get(part, part) for part in message.split("."))
+
+
+def message_fields(messages, path):
+    """Yield what a field is on the wire, where it has no name."""
+    for message in messages:
+        for field in message.field:
+            kind = f"label {field.label}, type {field.type} {todays_name(field.type_name)}"
+            yield f"{path}.{todays_name(message.name)} {field.number}: {kind}"
+        yield from enum_values(message.enum_type, f"{path}.{message.name}")
+        yield from message_fields(message.nested_type, f"{path}.{message.name}")
+
+
+def enum_values(enums, path):
+    return (f"{path}.{enum.name} {value.number}" for enum in enums for value in enum.value)
+
+
+def wire(tree):
+    """Read the descriptor in the generated module. One process cannot import two versions of it."""
+    source = ast.parse((tree / "protocol/fedward_protocol/wire/federation_pb2.py").read_text())
+    calls = (node for node in ast.walk(source) if isinstance(node, ast.Call))
+    (call,) = (each for each in calls if ast.unparse(each.func).endswith(".AddSerializedFile"))
+    file = FileDescriptorProto.FromString(ast.literal_eval(call.args[0]))
+    yield from message_fields(file.message_type, file.package)
+    yield from enum_values(file.enum_type, file.package)
+    for service in file.service:
+        for method in service.method:
+            streams = (method.client_streaming, method.server_streaming)
+            yield f"{file.package}.{service.name}/{method.name} {method.input_type} {method.output_type} {streams}"
+
+
+@functools.cache
+def todays(surface):
+    return frozenset(surface(ROOT))
+
+
 @pytest.mark.parametrize("release", RELEASES)
-@pytest.mark.parametrize("surface", [resource_fields, chart_values, commands, metrics])
+@pytest.mark.parametrize("surface", [resource_fields, chart_values, commands, metrics, wire])
 def test_nothing_of_a_release_is_missing(surface, release):
-    released, current = set(surface(releases.unpacked(release))), set(surface(ROOT))
+    released, current = set(surface(releases.unpacked(release))), todays(surface)
     assert len(released) > 30
     open_objects = tuple(path.removesuffix("*") for path in current if path.endswith(".*"))
     missing = {each for each in released - current if not each.startswith(open_objects) and not each.endswith(".*")}

@@ -1,13 +1,14 @@
-"""A data set and a state that version 0.2 wrote."""
+"""A data set and a state that an earlier release wrote."""
 
 import subprocess
 
 import numpy as np
+import pytest
 from hack.dicom_files import decimals, save, write_rtstruct
 from pydicom import uid
 from pydicom.encaps import encapsulate
 from tests import releases
-from tests.unit.cli.importing.exports import LIVER, assert_labels, contents, scans, write_study
+from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, scans, write_study
 
 from fedward_imaging.datasets.dataset import find_cases
 
@@ -21,9 +22,25 @@ def trace_through_centres(path, series):
     save(drawing)
 
 
-def import_with_0_2(source, out, state):
-    command = [*releases.FEDWARD, "data", "import", source, out, "--state", state, "--workers=1"]
-    subprocess.run(command, env=releases.environment("e22cf7d8"), check=True, capture_output=True)
+def import_with(version, source, out, state, *options):
+    command = [*releases.FEDWARD, "data", "import", source, out, "--state", state, "--workers=1", *options]
+    subprocess.run(command, env=releases.environment(releases.VERSIONS[version]), check=True, capture_output=True)
+
+
+@pytest.mark.parametrize("version", releases.since("0.2.0"))
+def test_an_import_is_continued_with_its_stored_rules_and_pseudonyms(run, source, out, tmp_path, version):
+    write_study(source, 1, {"Leber": LIVER, "Lesion 1": INSIDE})
+    (tmp_path / "rules.yaml").write_text(RULES)
+    import_with(version, source, out, tmp_path / "old-state", "--rules", tmp_path / "rules.yaml")
+    (first,) = find_cases(out).cases
+    write_study(source, 2, {"Leber": LIVER, "Lesion 2": INSIDE}, PatientID="id-1")
+
+    text = run("--state", tmp_path / "old-state", "--workers=1")
+
+    assert "2 labelled and 0 unlabelled cases of 1 patient" in text
+    assert version == "0.2.0" or "1 unchanged" in text, "only cases of 0.2 are read again"
+    assert first.name in {case.name for case in find_cases(out).cases}
+    assert_labels(out, {number: {"liver": LIVER, "tumour": INSIDE} for number in (1, 2)})
 
 
 def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(run, source, out, tmp_path):
@@ -32,7 +49,7 @@ def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(ru
     write_study(source, 3, StudyInstanceUID=lambda index: f"1.2.{index}")
     write_study(source, 4, SeriesInstanceUID=lambda index: f"1.3.{index}")
     state = ("--state", tmp_path / "old-state")
-    import_with_0_2(source, out, tmp_path / "old-state")
+    import_with("0.2.0", source, out, tmp_path / "old-state")
     assert np.count_nonzero(scans(out)[2].labels) < LIVER.sum()
     names = {case.name for case in find_cases(out).cases}
 
@@ -57,7 +74,7 @@ def test_a_case_of_0_2_keeps_its_pseudonym_and_outlives_a_series_that_fails(run,
     undecodable.compress(uid.RLELossless, generate_instance_uid=False)
     save(undecodable)
     extended = write_study(source, 3, {"Liver": LIVER})[-1]
-    import_with_0_2(source, out, tmp_path / "old-state")
+    import_with("0.2.0", source, out, tmp_path / "old-state")
     before = contents(out)
 
     undecodable.PixelData = encapsulate([bytes(80)])

@@ -1,0 +1,3 @@
+"""Hides an optional package from earlier releases, whose `import monai` would take a second longer to load it."""
+
+raise ModuleNotFoundError("No module named 'mlflow'", name="mlflow")

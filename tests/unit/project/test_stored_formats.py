@@ -1,0 +1,202 @@
+"""Invitations, job tokens, ledgers, packed updates and job files of every release that had them.
+
+`tests/unit/node/gateway/test_first_release.py` has the token and the ledger of the first release.
+"""
+
+import functools
+import json
+import shutil
+
+import numpy as np
+import pytest
+import yaml
+from hack.federation import helm
+from tests import releases
+from tests.unit.protocol.test_job_token import KEY, NOW, job_token
+
+from fedward_cli.jobs.job_file import load_job
+from fedward_node.gateway.accounting import Cost
+from fedward_node.gateway.ledger import Ledger
+from fedward_protocol.encodings.patches import apply_patches
+from fedward_protocol.encodings.updates import open_update
+from fedward_protocol.job_token import Budget, PatientBudget, verify
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import TensorFile
+
+CA = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
+ENCODINGS = ("fp32", "sparse", "fp16", "bf16", "int8")
+TOKEN_FIELDS = {
+    "0.2.0": {"min_cases": 5, "patient_budget": {"epsilon": 8}},
+    "0.4.0": {"same_patients": ["other"], "evaluation": {"max_epsilon": 8, "subgroups": ["sex"]}},
+}
+"""Limits that a job token has had since a version."""
+
+PREAMBLE = '''
+import importlib, json, sys
+from pathlib import Path
+
+out, given = Path(sys.argv[1]), json.loads(sys.argv[2])
+
+def find(name, *modules):
+    """Return a name from the first of the modules that has it; it has moved between releases."""
+    for module in modules:
+        try:
+            return getattr(importlib.import_module(module), name)
+        except (ImportError, AttributeError):
+            pass
+    raise LookupError(name)
+'''
+INVITATION = """
+Invitation = find("Invitation", "fedward_cli.cluster.sites", "fedward_cli.cluster.invite")
+invited = Invitation("mercy", "study.example", "hub.example:8443", given["ca"], "a.b.c", "2026-03-08T12:00:00Z", False)
+(out / "invitation.yaml").write_text(invited.values())
+"""
+TOKEN_LEDGER_AND_PLANS = """
+from fedward_protocol.job_token import sign
+from tests.unit.protocol.test_job_token import KEY, job_token
+
+(out / "token").write_bytes(sign(job_token(**given["token"]), KEY))
+
+Cost = find("Cost", "fedward_node.gateway.accounting", "fedward_node.gateway.privacy")
+ledger = find("Ledger", "fedward_node.gateway.ledger", "fedward_node.gateway.privacy")(out / "ledger.db")
+for number, cost in enumerate([Cost(pure=1), Cost(gaussian=0.04), Cost(gaussian=0.04)], 1):
+    ledger.charge("brats", str(number), cost, None)
+    ledger.charge_reported("brats", ("job", number, "00"), number, 1e-5, None)
+ledger.charge("unfiltered", "1", None, None)
+(out / "spent.json").write_text(json.dumps({name: ledger.spent(name) for name in ledger.datasets()}))
+
+load_job = find("load_job", "fedward_cli.jobs.job_file", "fedward_cli.job_file")
+for name in given["examples"]:
+    (out / f"{name}.plan").write_bytes(load_job(Path("examples", name)).plan().canonical())
+"""
+PACKED = """
+import numpy as np
+from fedward_protocol.encodings.patches import apply_patches, write_patch
+from fedward_protocol.encodings.updates import open_update, write_update
+from fedward_protocol.tensors import TensorFile, write_tensors
+
+random = np.random.default_rng(0)
+dense = random.standard_normal(70_000, np.float32)
+tensors = {"dense": dense, "tied": dense, "few": dense * (random.random(70_000) < 0.01), "zero": np.zeros(9, "f4")}
+write_tensors(out / "before", tensors)
+write_tensors(out / "after", tensors | {"few": 2 * tensors["few"]})
+before, after = TensorFile(out / "before"), TensorFile(out / "after")
+for encoding in given["encodings"]:
+    with (out / f"{encoding}.update").open("wb") as file:
+        write_update(file, before, before.layout, encoding, packs=True)
+    update = open_update(out / f"{encoding}.update", before.layout, encoding)
+    np.savez(out / encoding, **{name: update.read(name, 0, each.size) for name, each in tensors.items()})
+    write_patch(out / f"{encoding}.patch", before, after, encoding)
+    apply_patches(out / "before", [out / f"{encoding}.patch"], out / f"{encoding}.patched", encoding)
+"""
+WRITERS = {"early 0.1.0": INVITATION, "0.1.0": TOKEN_LEDGER_AND_PLANS, "0.2.0": PACKED}
+"""The code that writes the formats which exist since a version."""
+
+
+def known_to(version, by_first_version):
+    return [each for first, each in by_first_version.items() if version in releases.since(first)]
+
+
+def token_fields(version):
+    return {name: value for fields in known_to(version, TOKEN_FIELDS) for name, value in fields.items()}
+
+
+def example_jobs(version):
+    """Return the specs of a release's job files by their paths."""
+    found = {}
+    for path in sorted(releases.unpacked(releases.VERSIONS[version]).glob("examples/*.yaml")):
+        for document in yaml.load_all(path.read_text(), yaml.CSafeLoader):
+            if document["kind"] == "FederatedJob":
+                found[path] = document["spec"]
+    return found
+
+
+def needs_no_data(spec):
+    return "auto" not in spec["model"]
+
+
+@pytest.fixture(scope="module")
+def written(tmp_path_factory):
+    """Return a function that gives the folder into which one interpreter of a version has written all formats."""
+
+    @functools.cache
+    def write(version):
+        folder = tmp_path_factory.mktemp("written")
+        examples = [path.name for path, spec in example_jobs(version).items() if needs_no_data(spec)]
+        given = {"ca": CA, "token": token_fields(version), "examples": examples, "encodings": ENCODINGS}
+        releases.run_python(version, PREAMBLE + "".join(known_to(version, WRITERS)), folder, json.dumps(given))
+        return folder
+
+    return write
+
+
+@pytest.mark.charts
+@pytest.mark.parametrize("version", releases.VERSIONS)
+def test_an_invitation_installs_todays_chart(written, version):
+    if helm.helm() is None:
+        pytest.skip(helm.MISSING)
+    text = helm.run(
+        "template",
+        "fedward",
+        helm.CHARTS["site"],
+        "--set=crds.enabled=false",
+        "--values",
+        written(version) / "invitation.yaml",
+    )
+    manifests = [each for each in yaml.load_all(text, yaml.CSafeLoader) if each]
+
+    (operator,) = dict(helm.pod_templates(manifests))["fedward-site-operator"]["spec"]["containers"]
+    for expected in ("mercy", "study.example", "hub.example:8443"):
+        assert any(argument.endswith(expected) for argument in operator["args"]), expected
+    (secret,) = (
+        each for each in helm.of_kind(manifests, "Secret").values() if "invitation" in each["metadata"]["name"]
+    )
+    assert secret["stringData"]["token"] == "a.b.c"
+    assert "MIIB" in text
+
+
+@pytest.mark.parametrize("version", releases.since("0.1.0"))
+def test_a_job_token_is_valid_with_all_its_limits(written, version):
+    token = verify((written(version) / "token").read_bytes(), KEY.public_key(), NOW, "north")
+    assert token == job_token(**token_fields(version))
+
+
+@pytest.mark.parametrize("version", releases.since("0.1.0"))
+def test_a_ledger_keeps_what_was_spent_and_enforces_both_budgets(written, version, tmp_path):
+    expected = json.loads((written(version) / "spent.json").read_text())
+    ledger = Ledger(shutil.copy(written(version) / "ledger.db", tmp_path))
+
+    assert {name: ledger.spent(name) for name in ledger.datasets()} == pytest.approx(expected)
+    assert (expected["unfiltered"], ledger.reported("brats")) == (None, 3)
+    budget = Budget(epsilon=expected["brats"] + 0.5, delta=1e-5)
+    assert ledger.charge("brats", "1", Cost(pure=1), budget) == pytest.approx(expected["brats"]), "it is charged once"
+    with pytest.raises(RefusedError) as of_updates:
+        ledger.charge("brats", "4", Cost(pure=1), budget)
+    with pytest.raises(RefusedError) as of_patients:
+        ledger.charge_reported("brats", ("next", 1, "00"), 1, 1e-5, PatientBudget(epsilon=3.5))
+    assert of_updates.value.reason is of_patients.value.reason is Reason.BUDGET_SPENT
+
+
+@pytest.mark.parametrize("version", releases.since("0.1.0"))
+def test_the_example_jobs_load_and_resume_the_plans_that_the_release_made_of_them(written, version):
+    examples = example_jobs(version)
+    assert any(map(needs_no_data, examples.values()))
+    for path, spec in examples.items():
+        job = load_job(path)
+        if needs_no_data(spec):
+            stored = Plan.parse((written(version) / f"{path.name}.plan").read_bytes())
+            assert job.plan_to_resume(stored) == stored, path.name
+
+
+@pytest.mark.parametrize("version", releases.since("0.2.0"))
+def test_packed_updates_and_patches_are_read_as_the_release_read_them(written, version, tmp_path):
+    folder = written(version)
+    layout = TensorFile(folder / "before").layout
+    for encoding in ENCODINGS:
+        update = open_update(folder / f"{encoding}.update", layout, encoding)
+        with np.load(folder / f"{encoding}.npz") as then:
+            for spec in layout.specs:
+                assert update.read(spec.name, 0, spec.size).tobytes() == then[spec.name].tobytes(), encoding
+        apply_patches(folder / "before", [folder / f"{encoding}.patch"], tmp_path / encoding, encoding)
+        assert (tmp_path / encoding).read_bytes() == (folder / f"{encoding}.patched").read_bytes()
