@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 from tests import releases
+from tests.process import in_process
 from tests.unit.cli.scans import LABELS, write_site
 
 from fedward_cli.data.phantom import Site, write_sites
@@ -48,9 +49,9 @@ def begin_and_finish(release, out, *arguments):
     assert read_result(out).state == "Stopped"
     plan = (out / "run/plan.json").read_bytes()
     closed = read_closed(out)
-    fedward("report", out)
+    in_process.fedward("report", out)
 
-    fedward(*arguments)
+    in_process.fedward(*arguments)
 
     result = read_result(out)
     assert (result.state, result.attempt, result.rounds_done) == ("Completed", 2, ROUNDS)

@@ -13,7 +13,7 @@ from safetensors.numpy import load_file
 from tests import releases
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.local.processes import Ports, environment
+from fedward_cli.local.processes import SERVICES, Command, Ports, environment, forked, shared_socket
 from fedward_cli.study.audit_summary import Summary
 from fedward_node.gateway.audit import read_records, verify
 
@@ -35,7 +35,9 @@ print(json.dumps([each.argv for each in started]))
 """
 
 
-@pytest.mark.parametrize(("encoding", "tolerance"), [("fp32", 1e-5), ("int8", 1e-3)])
+@pytest.mark.parametrize(
+    ("encoding", "tolerance"), [("fp32", 1e-5), pytest.param("int8", 1e-3, marks=pytest.mark.thorough)]
+)
 def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path, encoding, tolerance):
     old_tests = releases.unpacked("91788e6") / "tests/process"
     new = environment(1)
@@ -64,7 +66,9 @@ def test_the_job_completes_with_its_momentum_and_audit_chain(tmp_path, encoding,
         first = load_file(out.aggregator / "models/00001.safetensors")["a"]
 
         for argv in servers:
-            start(argv, new)
+            # Forks listen at once, before the trainer's pauses between its attempts have grown.
+            command = forked(Command("server", tuple(argv), log, new), shared_socket(SERVICES))
+            start(command.argv, command.environment)
         fcntl.flock(second_round, fcntl.LOCK_UN)
         assert training.wait() == 0, log.read_text()
 

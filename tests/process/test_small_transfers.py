@@ -3,6 +3,7 @@
 import subprocess
 from contextlib import ExitStack
 from datetime import UTC, datetime
+from operator import methodcaller
 from pathlib import Path
 
 import numpy as np
@@ -32,18 +33,24 @@ ALONE = ("sites.names=[north]", "rounds.minSites=1")
 HEAD_NBYTES = 4 * HEAD
 
 
-def run_mixed(folder, old, *settings, release="6f818f8"):
-    """Run a job whose `old` processes are of a release; return its last model and the updates of round 2."""
+def of_version(version, *processes):
+    return dict.fromkeys(processes, version)
+
+
+def run_mixed(folder, old, *settings):
+    """Run a job with the version that `old` gives some processes; return its last model and the updates of round 2."""
     job = documents(folder, (*SETTINGS, *settings), PROGRAM)
     out = Folder(folder / "out")
     out.make()
     attempt = begin(out, job)
     sites = attempt.plan.sites
-    earlier = {"PYTHONPATH": releases.environment(release)["PYTHONPATH"]}
     with Ports() as ports, ExitStack() as stack:
 
-        def start(command):
-            variables = command.environment | (earlier if command.name in old else {})
+        def start(name, command_of):
+            command = command_of(plain if name in old else forking)
+            variables = dict(command.environment)
+            if name in old:
+                variables["PYTHONPATH"] = releases.environment(releases.VERSIONS[old[name]])["PYTHONPATH"]
             process = stack.enter_context(subprocess.Popen(command.argv, env=variables))
             stack.callback(process.kill)
             return process
@@ -52,10 +59,15 @@ def run_mixed(folder, old, *settings, release="6f818f8"):
         addresses = Addresses(ports.reserve(), {site: ports.reserve() for site in sites}, probes)
         issue_certificates(out, attempt.plan, datetime.now(UTC))
         write_job_tokens(out, job, attempt, addresses.aggregator, datetime.now(UTC))
-        commands = Commands(out, attempt, addresses)
-        for command in (commands.initialise(), commands.aggregator(), *map(commands.gateway, sites)):
-            start(command)
-        for trainer in [start(commands.trainer(site, job.data_folder(site))) for site in sites]:
+        plain = Commands(out, attempt, addresses)
+        forking = Commands(out, attempt, addresses, folder / "programs")  # the shared servers have today's code
+        start("initialise", Commands.initialise)
+        start("aggregator", Commands.aggregator)
+        trainers = []
+        for site in sites:
+            start(f"gateway-{site}", methodcaller("gateway", site))
+            trainers.append(start(f"trainer-{site}", methodcaller("trainer", site, job.data_folder(site))))
+        for trainer in trainers:
             assert trainer.wait() == 0
     arrived = [event for event in read_events(out.aggregator / "journal.db") if event.kind == "UpdateArrived"]
     return out.aggregator / "models/00003.safetensors", {each.site: each for each in arrived if each.round == 2}
@@ -71,8 +83,9 @@ def check_model(path, sites, tolerance=1e-5):
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path):
-    model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "gateway-north"})
+    model, updates = run_mixed(tmp_path, of_version("0.1.0", "gateway-east", "trainer-east", "gateway-north"))
     check_model(model, SITES)
     assert updates["east"].nbytes == updates["north"].nbytes > 24 * HEAD_NBYTES
     assert updates["south"].nbytes == pytest.approx(HEAD_NBYTES, rel=0.01)
@@ -80,23 +93,42 @@ def test_a_new_site_sends_little_beside_an_old_site_and_an_old_gateway(tmp_path)
 
 
 @pytest.mark.extended
+@pytest.mark.thorough
 def test_masks_cover_all_but_local_tensors_and_cancel_those_of_old_sites(tmp_path):
-    model, updates = run_mixed(tmp_path, {"gateway-east", "trainer-east", "trainer-north"}, "aggregation.secure=true")
+    old = of_version("0.1.0", "gateway-east", "trainer-east", "trainer-north")
+    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
     check_model(model, SITES)
     assert updates["south"].nbytes == pytest.approx(23 * HEAD_NBYTES, rel=0.001)
     assert len({update.release.nbytes_in for update in updates.values()}) == 1
 
 
 @pytest.mark.extended
+def test_the_masks_of_the_newest_releases_cancel_todays(tmp_path):
+    old = dict(zip(("gateway-east", "gateway-north"), releases.NEWEST, strict=True))
+    model, updates = run_mixed(tmp_path, old, "aggregation.secure=true")
+    check_model(model, SITES)
+    assert [updates[site].nbytes for site in SITES] == pytest.approx([23 * HEAD_NBYTES] * 3, rel=0.001)
+
+
+@pytest.mark.extended
+@pytest.mark.thorough
 def test_a_new_site_works_with_an_old_hub(tmp_path):
-    model, _ = run_mixed(tmp_path, {"aggregator"}, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
+    old = of_version("0.1.0", "aggregator")
+    model, _ = run_mixed(tmp_path, old, *ALONE, "privacy.filters=[{name: normClip, maxNorm: 99}]")
     check_model(model, ["north"])
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("old", [{"aggregator"}, {"gateway-north", "trainer-north"}], ids=["hub", "site"])
-def test_version_0_2_exchanges_only_changes_with_this_one(tmp_path, old):
-    model, updates = run_mixed(tmp_path, old, *ALONE, release=releases.VERSIONS["0.2.0"])
+@pytest.mark.parametrize("old", [["aggregator"], ["gateway-north", "trainer-north"]], ids=["hub", "site"])
+@pytest.mark.parametrize(
+    "version",
+    [
+        pytest.param(each, marks=() if each in releases.NEWEST else pytest.mark.thorough)
+        for each in releases.since("0.2.0")
+    ],
+)
+def test_a_release_exchanges_only_changes_with_this_one(tmp_path, version, old):
+    model, updates = run_mixed(tmp_path, of_version(version, *old), *ALONE)
     check_model(model, ["north"])
     assert updates["north"].nbytes == updates["north"].nbytes_down == pytest.approx(HEAD_NBYTES, rel=0.01)
 
