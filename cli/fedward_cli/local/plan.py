@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from fedward import tensor_roles
+from fedward import forkserver, tensor_roles
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.guarantees import guarantees, privacy_warnings
@@ -20,7 +20,7 @@ from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, traffic
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.local.preparation import estimated_preparation, memory_warnings
-from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment
+from fedward_cli.local.processes import TRAINER, check_trainer_installed, environment, preloaded, running_shared_server
 from fedward_cli.tasks import unused_fields
 from fedward_operator.api import deprecated
 from fedward_operator.api.job import FederatedJobSpec
@@ -179,6 +179,8 @@ def create_first_model(plan: Plan, source: Path) -> FirstModel:
         first = Path(name, "first.safetensors")
         roles = Path(name, "roles.json")
         variables = {TERMINATION_LOG: str(termination_log), VISIBLE_GPUS: "", tensor_roles.VARIABLE: str(roles)}
+        if server := running_shared_server(preloaded(plan)):
+            variables[forkserver.VARIABLE] = str(server)
         done = subprocess.run(  # noqa: S603 - our own program
             [*TRAINER, "initialise", "--plan", str(plan_file), "--out", str(first)],
             env=environment(1) | variables,

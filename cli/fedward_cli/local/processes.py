@@ -191,11 +191,16 @@ def shared_socket(modules: Sequence[str]) -> Path | None:
     return Path(folder, hashlib.sha256(identity.encode()).hexdigest()[:8])
 
 
+def running_shared_server(modules: Sequence[str]) -> Path | None:
+    """Return the socket of the shared server of these modules, or None if none runs."""
+    shared = shared_socket(modules)
+    return shared if shared and shared.exists() else None
+
+
 def _socket_for(modules: Sequence[str], own: Path | None) -> Path | None:
     if own is None or not forkserver.is_available():
         return None
-    shared = shared_socket(modules)
-    return shared if shared and shared.exists() else own
+    return running_shared_server(modules) or own
 
 
 def check_trainer_installed(model: ModelSource, code: Mapping[str, str] | None) -> None:
