@@ -9,6 +9,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -52,14 +53,19 @@ class Site:
 
 
 class Installation:
-    """The clusters and sites of one federation, with their state in `folder`."""
+    """The clusters and sites of one federation, with their state in `folder`.
 
-    def __init__(self, folder: Path, images: Mapping[str, Path]) -> None:
+    With `throttles`, each trainer is held to half a core, so that a round lasts long enough to be interrupted.
+    """
+
+    def __init__(self, folder: Path, images: Mapping[str, Path], *, throttles: bool = False) -> None:
         found = binaries()
         assert found is not None
         build(found.parent, FOR_NODES)
         self.folder, self._binaries, self._images = folder, found, dict(images)
         self.hub, self.hospital = hub_and_hospital(found, folder)
+        for cluster in (self.hub, self.hospital):
+            cluster.machine.throttles = throttles
         self.sites = {
             site.name: site
             for site in (
@@ -78,8 +84,12 @@ class Installation:
         self.fedward(self.hub, "phantom", str(scans))
         shutil.copytree(scans, self.folder / "data")
         self._images["prometheus"] = prometheus.archive(self.folder, self._binaries)
-        for cluster, needed in ((self.hub, _AT_HUB), (self.hospital, _AT_HOSPITAL)):
-            cluster.start([self._images[name] for name in needed], {DOMAIN: self.hub.network.address})
+        clusters = (self.hub, self.hospital)
+        images = [[self._images[name] for name in needed] for needed in (_AT_HUB, _AT_HOSPITAL)]
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Cluster.prepare, clusters, images))
+        for cluster in clusters:  # the last kubelet gets the device plugin
+            cluster.start({DOMAIN: self.hub.network.address})
         self.gpus = DevicePlugin(DEVICE_PLUGINS, GPU, 2)
         self.gpus.start()
         for site in self.sites.values():

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -61,7 +60,7 @@ class Prometheus:
         """Evaluate PromQL, at a time in Unix seconds or now."""
         parameters = f"query={quote(expression)}" + (f"&time={at:.3f}" if at is not None else "")
         path = f"/api/v1/namespaces/{NAMESPACE}/pods/prometheus:9090/proxy/api/v1/query?{parameters}"
-        found: list[dict[str, Any]] = json.loads(self._cluster.kubectl("get", "--raw", path))["data"]["result"]
+        found: list[dict[str, Any]] = self._cluster.plane.request("GET", path)["data"]["result"]
         return found
 
 

@@ -5,11 +5,19 @@ from __future__ import annotations
 import http.client
 import json
 import ssl
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from hack.kube.waiting import PATIENCE_S
+
+_PAUSE_S = 0.3
+"""Changes within this time are handled together."""
+_RETRY_S = 5.0
 
 
 class Api:
@@ -53,6 +61,25 @@ class Api:
             raise OSError(f"{method} {path}: {answer.status} {text.decode()[:500]}")
         read: dict[str, Any] = json.loads(text)
         return read
+
+    def changes(self, *paths: str) -> Iterator[None]:
+        """Yield at once, whenever an object of these collections has changed, and every few seconds for retries."""
+        has_changed = threading.Event()
+        for path in paths:
+            threading.Thread(target=self._watch, args=(path, has_changed), daemon=True).start()
+        while True:
+            yield
+            time.sleep(_PAUSE_S)
+            has_changed.wait(_RETRY_S)
+            has_changed.clear()
+
+    def _watch(self, path: str, has_changed: threading.Event) -> None:
+        while True:
+            with suppress(OSError, http.client.HTTPException), closing(self._connected()) as connection:
+                connection.request("GET", f"{path}?watch=true")
+                for _ in connection.getresponse():
+                    has_changed.set()
+            time.sleep(1)
 
     def _connected(self) -> http.client.HTTPSConnection:
         return http.client.HTTPSConnection(self._host, timeout=PATIENCE_S, context=self._context)

@@ -29,19 +29,17 @@ class Cluster:
         self.volumes = folder / "volumes"
         self._helpers: list[Component] = []
 
-    def start(self, images: Iterable[Path], hosts: Mapping[str, str]) -> None:
-        """Load the images, start everything and wait until pods can run.
-
-        Args:
-            images: archives to load.
-            hosts: additional DNS names, and their addresses.
-        """
+    def prepare(self, images: Iterable[Path]) -> None:
+        """Start the control plane and load these archives, with those of `essentials`. Clusters can do this at once."""
         self.plane.start()
         self.plane.start_controllers()
         self.plane.start_scheduler()
         self.machine.runtime.start()
-        needed = essentials.archives(self._binaries, self._folder.parent / "essentials")
+        needed = essentials.archives(self._binaries, self._folder / "essentials")
         self.machine.runtime.load([*needed, *images])
+
+    def start(self, hosts: Mapping[str, str]) -> None:
+        """Start the node after `prepare`, and wait until pods can run; `hosts` are more DNS names with addresses."""
         items = essentials.manifests(self.network.host.services, hosts)
         self.kubectl("apply", "-f", "-", manifest={"apiVersion": "v1", "kind": "List", "items": items})
         self.machine.start()

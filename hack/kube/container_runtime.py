@@ -10,6 +10,7 @@ import shutil
 import subprocess
 import tarfile
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from hack.kube.network import Namespace
 
 PAUSE = "localhost/pause:1"
 _REPLACED = "localhost/replaced:1"
+_CHUNK = 1 << 20
 _PLUGINS = ("/usr/lib/cni", "/opt/cni/bin")
 _CONFIG = """\
 version = 2
@@ -97,10 +99,10 @@ class ContainerRuntime:
             # image has a second name, the garbage collector may remove them in the middle of the import.
             if name in there:
                 self._ctr("images", "tag", "--force", name, _REPLACED)
-            done = self._ctr("images", "import", str(archive))
-            self._ctr("images", "delete", "--sync", _REPLACED)
-            if done.returncode:
-                raise RuntimeError(f"{archive}: {done.stderr.strip()}")
+            try:
+                self._import(archive)
+            finally:
+                self._ctr("images", "delete", "--sync", _REPLACED)
 
     def pid_of(self, pod: Mapping[str, Any]) -> int:
         """Find the process of a pod's first container.
@@ -140,9 +142,27 @@ class ContainerRuntime:
         for network in networks:
             subprocess.run(["ip", "netns", "delete", network.name], capture_output=True)
 
+    def _import(self, archive: Path) -> None:
+        """Import an archive without the blobs that are there already: containerd would write all of them again."""
+        digests = self._ctr("content", "list", "--quiet").stdout.split()
+        there = {f"blobs/{digest.replace(':', '/')}" for digest in digests}
+        command = self._ctr_command("images", "import", "-")
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
+        with tarfile.open(archive) as whole, subprocess.Popen(command, **pipes) as ctr:
+            with suppress(BrokenPipeError), tarfile.open(fileobj=ctr.stdin, mode="w|", bufsize=_CHUNK) as new:
+                new.copybufsize = _CHUNK
+                for member in whole:
+                    if member.name not in there:
+                        new.addfile(member, whole.extractfile(member) if member.isfile() else None)
+            _, error = ctr.communicate()
+        if ctr.returncode:
+            raise RuntimeError(f"{archive}: {error.decode().strip()}")
+
     def _ctr(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        command = ["ctr", "--address", str(self.socket), "--namespace", "k8s.io", *arguments]
-        return subprocess.run(command, capture_output=True, text=True)
+        return subprocess.run(self._ctr_command(*arguments), capture_output=True, text=True)
+
+    def _ctr_command(self, *arguments: str) -> list[str]:
+        return ["ctr", "--address", str(self.socket), "--namespace", "k8s.io", *arguments]
 
     def _pod_network(self) -> dict[str, object]:
         # Point to point: what one pod sends another passes the machine's firewall, as between two machines.

@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
+import io
 import ipaddress
 import json
 import socket
 import ssl
-import time
 import urllib.error
-import urllib.request
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cached_property
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
+import urllib3
+
 from hack.kube.certificates import ClusterAuthority
 from hack.kube.component import Component
 from hack.kube.nodes import GPU, STAGES, node
-from hack.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S, wait_until
 
-_AGAIN_S = 0.2
 _ADMINISTRATORS = ("system:masters",)
 
 
@@ -98,6 +99,7 @@ class ControlPlane:
 
     def stop_api_server(self) -> None:
         """Stop the API server; etcd keeps the state."""
+        self._connections.clear()
         self._running.pop("kube-apiserver").stop()
 
     def start_controllers(self) -> None:
@@ -137,22 +139,17 @@ class ControlPlane:
         Raises:
             urllib.error.HTTPError: the request failed.
         """
+        url = f"{self.url}{path}"
         data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(
-            f"{self.url}{path}", data=data, method=method, headers={"Content-Type": content_type}
+        headers = {"Content-Type": content_type} | ({"Impersonate-User": user} if user else {})
+        answer = wait_until(
+            "the API server has installed its new kinds",
+            lambda: self._connections.request(method, url, body=data, headers=headers),
+            is_it=lambda seen: seen.status != HTTPStatus.TOO_MANY_REQUESTS,
         )
-        if user:
-            request.add_header("Impersonate-User", user)
-        ends_at = time.monotonic() + PATIENCE_S
-        while True:
-            try:
-                with urllib.request.urlopen(request, context=self._context(), timeout=PATIENCE_S) as answer:
-                    return json.loads(answer.read())
-            except urllib.error.HTTPError as error:
-                # The API server returns Retry-After while it installs a new kind.
-                if error.code != HTTPStatus.TOO_MANY_REQUESTS or time.monotonic() > ends_at:
-                    raise
-            time.sleep(_AGAIN_S)
+        if answer.status >= HTTPStatus.BAD_REQUEST:
+            raise urllib.error.HTTPError(url, answer.status, answer.reason, answer.headers, io.BytesIO(answer.data))
+        return answer.json()
 
     def patch(self, path: str, change: object, user: str = "") -> Any:
         """Send a merge patch, see `request`."""
@@ -193,9 +190,8 @@ class ControlPlane:
 
     def _is_ready(self) -> bool:
         try:
-            with urllib.request.urlopen(f"{self.url}/readyz", context=self._context(), timeout=5) as answer:
-                return bool(answer.status == 200)
-        except (urllib.error.URLError, OSError):
+            return self._connections.request("GET", f"{self.url}/readyz", timeout=5).status == HTTPStatus.OK
+        except urllib3.exceptions.HTTPError:
             return False
 
     @property
@@ -207,10 +203,12 @@ class ControlPlane:
         """Return TLS settings that trust the API server, without a client certificate."""
         return ssl.create_default_context(cafile=str(self.authority.ca))
 
-    def _context(self) -> ssl.SSLContext:
+    @cached_property
+    def _connections(self) -> urllib3.PoolManager:
+        """The administrator's connections. They stay open, because a handshake costs more than most requests."""
         context = self.trusting()
         context.load_cert_chain(*self._admin)
-        return context
+        return urllib3.PoolManager(maxsize=8, ssl_context=context, timeout=PATIENCE_S, retries=False)
 
 
 def free_ports(count: int) -> list[int]:

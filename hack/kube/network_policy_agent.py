@@ -7,35 +7,34 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from hack.kube.api import Api
 from hack.kube.network_policies import CHAIN, Scene, rules
 
-_EVERY_S = 0.3
+_PODS = "/api/v1/pods"
+_NAMESPACES = "/api/v1/namespaces"
+_POLICIES = "/apis/networking.k8s.io/v1/networkpolicies"
 
 
 def read_scene(api: Api) -> Scene:
     """Read pods, namespaces and policies from the API server."""
     pods = [
         pod
-        for pod in api.items("/api/v1/pods")
+        for pod in api.items(_PODS)
         if pod["status"].get("podIP")
         and not pod["spec"].get("hostNetwork")
         and pod["status"].get("phase") not in ("Succeeded", "Failed")
     ]
-    labels = {
-        each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in api.items("/api/v1/namespaces")
-    }
-    return Scene(pods, labels, api.items("/apis/networking.k8s.io/v1/networkpolicies"))
+    labels = {each["metadata"]["name"]: each["metadata"].get("labels") or {} for each in api.items(_NAMESPACES)}
+    return Scene(pods, labels, api.items(_POLICIES))
 
 
 def main(kubeconfig: str, namespace: str) -> None:
     """Apply the policies' rules whenever they change."""
     api, enter = Api(Path(kubeconfig)), ["nsenter", f"--net=/var/run/netns/{namespace}"]
     applied = ""
-    while True:
+    for _ in api.changes(_PODS, _NAMESPACES, _POLICIES):
         try:
             wanted = rules(read_scene(api))
         except OSError as error:
@@ -47,7 +46,6 @@ def main(kubeconfig: str, namespace: str) -> None:
                     for chain in ("INPUT", "FORWARD"):
                         subprocess.run([*enter, "iptables", "-I", chain, "-j", CHAIN], check=True)
                 applied = wanted
-        time.sleep(_EVERY_S)
 
 
 if __name__ == "__main__":

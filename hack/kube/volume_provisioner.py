@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
 from hack.kube.api import Api
 from hack.kube.essentials import STORAGE_CLASS
 
-_EVERY_S = 0.5
 _USER = 65532
+_CLAIMS = "/api/v1/persistentvolumeclaims"
 _VOLUMES = "/api/v1/persistentvolumes"
 
 
@@ -33,7 +32,7 @@ class VolumeProvisioner:
         """
         volumes = self._api.items(_VOLUMES)
         made = {volume["metadata"]["name"] for volume in volumes}
-        for claim in self._api.items("/api/v1/persistentvolumeclaims"):
+        for claim in self._api.items(_CLAIMS):
             if claim["status"]["phase"] == "Pending" and _is_ours(claim) and _name(claim) not in made:
                 self._api.request("POST", _VOLUMES, self._volume(claim))
         for volume in volumes:
@@ -81,10 +80,10 @@ def _is_ours(thing: dict[str, Any]) -> bool:
 
 
 if __name__ == "__main__":
-    provisioner = VolumeProvisioner(Api(Path(sys.argv[1])), Path(sys.argv[2]), sys.argv[3])
-    while True:
+    api = Api(Path(sys.argv[1]))
+    provisioner = VolumeProvisioner(api, Path(sys.argv[2]), sys.argv[3])
+    for _ in api.changes(_CLAIMS, _VOLUMES):
         try:
             provisioner.provide()
         except OSError as error:
             sys.stderr.write(f"{error}\n")  # usually the API server is unavailable
-        time.sleep(_EVERY_S)
