@@ -2,11 +2,21 @@
 
 import os
 import re
+import runpy
 from collections import Counter
 from pathlib import Path
 
 import pytest
 from hypothesis import settings
+
+pytest_plugins = ["tests.timing"]
+
+STARTUP = Path(__file__).with_name("startup")
+if str(STARTUP) not in os.environ.get("PYTHONPATH", ""):  # a worker has inherited it
+    os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, (os.environ.get("PYTHONPATH"), str(STARTUP))))
+    runpy.run_path(str(STARTUP / "sitecustomize.py"))
+# Kubernetes, helm and Go's other programs then take more memory, and less CPU time.
+os.environ.setdefault("GOGC", "400")
 
 # A time limit for a single example fails on a busy machine.
 settings.register_profile("fedward", deadline=None)
@@ -14,6 +24,15 @@ settings.load_profile("fedward")
 
 OPTIONAL = re.compile("FEDWARD_TEST_DATA|GPU|IPv6")
 """Reasons to skip a test that no installation can remove."""
+
+
+@pytest.fixture(scope="session")
+def share():
+    """Return the function that starts a fork server for the rest of this worker's tests."""
+    from hack.forks import shared_servers  # slow to import
+
+    with shared_servers() as share:
+        yield share
 
 
 def pytest_addoption(parser):
@@ -54,4 +73,4 @@ def pytest_terminal_summary(terminalreporter, config):
     if path and not hasattr(config, "workerinput"):
         reasons = Counter(map(reason_of, terminalreporter.stats.get("skipped", ())))
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text("".join(f"{count:5} {path.name}: {reason}\n" for reason, count in reasons.most_common()))
+        path.write_text("".join(f"{count:5} {reason}\n" for reason, count in reasons.most_common()))

@@ -31,7 +31,8 @@ def unpacked(release: str) -> Path:
 def environment(release: str) -> dict[str, str]:
     unpacked(release)
     variables = releases.environment(release)
-    variables["PYTHONPATH"] += f"{os.pathsep}{ROOT / 'tests/absent_packages'}"
+    for folder in ("tests/absent_packages", "tests/startup"):
+        variables["PYTHONPATH"] += f"{os.pathsep}{ROOT / folder}"
     variables["PYTHONDONTWRITEBYTECODE"] = ""  # otherwise each interpreter compiles the release again
     return variables
 

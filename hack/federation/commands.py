@@ -9,10 +9,18 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedward_cli.cluster.kubectl import ClusterError, Kubectl
+from hack import forks
 from hack.kube.build import binaries
 from hack.kube.control_plane import ControlPlane
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
+COMMAND_MODULES = (
+    "fedward_cli.main",
+    "fedward_cli.cluster.doctor",
+    "fedward_cli.cluster.sites",
+    "fedward_cli.study.review",
+)
+"""While a shared server of these modules runs, the commands of `fedward` below are its forks."""
 
 
 def run_kubectl(
@@ -43,5 +51,5 @@ def environment(plane: ControlPlane) -> dict[str, str]:
 
 def fedward(plane: ControlPlane, *arguments: object, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Run the command with `stdin` as input."""
-    command = [*FEDWARD, *map(str, arguments)]
+    command = [*forks.python(COMMAND_MODULES), "fedward_cli.main", *map(str, arguments)]
     return subprocess.run(command, env=environment(plane), input=stdin, capture_output=True, text=True)

@@ -8,7 +8,6 @@ import math
 import os
 import signal
 import subprocess
-import sys
 import urllib.error
 import urllib.request
 from collections.abc import Mapping, Sequence
@@ -21,6 +20,7 @@ from fedward_cli.cluster.kubectl import apply
 from fedward_cli.cluster.sites import rights
 from fedward_operator import naming
 from fedward_protocol.pki import Authority, Identity, gateway_name
+from hack import forks
 from hack.federation.commands import kubectl_of
 from hack.federation.helm import roles
 from hack.kube.control_plane import ControlPlane, free_ports
@@ -30,6 +30,8 @@ ROOT = Path(__file__).resolve().parents[2]
 FEDERATION = "fed.example.org"
 HUB_NAMESPACE = "fedward-system"
 GROUP = "/apis/fedward.io/v1alpha1"
+OPERATOR_MODULES = ("fedward_operator.main", "fedward_operator.roles.hub", "fedward_operator.roles.site")
+"""While a shared server of these modules runs, operators are its forks."""
 
 
 POLICY = {
@@ -50,7 +52,9 @@ class Operator:
         self._port = free_ports(1)[0]
         self.log = folder / f"{name}.log"
         module = ["hack.federation.crashing", *map(str, crash)] if crash else ["fedward_operator"]
-        command = [sys.executable, "-m", *module, *arguments, f"--metrics=127.0.0.1:{self._port}"]
+        # Some variables, such as PYTHONPATH, have no effect on a fork.
+        python = forks.PLAIN if variables else forks.python(OPERATOR_MODULES)
+        command = [*python, *module, *arguments, f"--metrics=127.0.0.1:{self._port}"]
         with self.log.open("ab") as output:
             self.process = subprocess.Popen(
                 command, stdout=output, stderr=output, cwd=ROOT, env={**os.environ, **variables, "POD_NAME": name}
@@ -126,12 +130,20 @@ class Federation:
 
     def invite(self, site: str, policy: dict | None = None) -> str:
         """Create a hospital that has joined before; return its name."""
-        name = self.site_name(site)
-        account = {"metadata": {"name": "fedward-site", "namespace": f"fedward-site-{name}"}}
-        documents = [resource("FederatedSite", name, None, {}), *rights(name)]
-        apply(kubectl_of(self.hub), [*documents, {"apiVersion": "v1", "kind": "ServiceAccount", **account}])
+        (name,) = self.register(site)
         self.make_hospital(name, policy)
         return name
+
+    def register(self, *sites: str) -> list[str]:
+        """Create what the hub has of sites that have joined before; return their names."""
+        registered = [self.site_name(site) for site in sites]
+        documents = []
+        for name in registered:
+            account = {"metadata": {"name": "fedward-site", "namespace": f"fedward-site-{name}"}}
+            documents += [resource("FederatedSite", name, None, {}), *rights(name)]
+            documents.append({"apiVersion": "v1", "kind": "ServiceAccount", **account})
+        apply(kubectl_of(self.hub), documents)
+        return registered
 
     def make_hospital(self, name: str, policy: dict | None) -> None:
         """Create a hospital's namespace with its operator's permissions, its policy and its scans."""

@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 from tests.process.toy_federation import SITES, federate
 
+from fedward_cli.local.processes import SERVICES
 from fedward_cli.terminal.view import View
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
@@ -57,8 +58,10 @@ AGGREGATION = (("aggregation.secure=false",), ("aggregation.secure=true",))
 
 
 @pytest.fixture(scope="module")
-def undisturbed(tmp_path_factory):
+def undisturbed(tmp_path_factory, share):
     """Return the model's file after a run without and one with secure aggregation."""
+    share(SERVICES)
+    share([])
     folders = [tmp_path_factory.mktemp("undisturbed") for _ in AGGREGATION]
     for folder, settings in zip(folders, AGGREGATION, strict=True):
         result = federate(folder, overrides=settings)

@@ -8,8 +8,8 @@ import itertools
 import sys
 
 import pytest
-from hack.federation.commands import run_kubectl
-from hack.federation.operators import POLICY, Federation, install_crds, jobs
+from hack.federation.commands import COMMAND_MODULES, run_kubectl
+from hack.federation.operators import OPERATOR_MODULES, POLICY, Federation, install_crds, jobs
 from hack.kube.build import MISSING, binaries
 from hack.kube.simulated import simulated_cluster
 from hack.kube.waiting import wait_until
@@ -24,6 +24,13 @@ def control_plane(folder, name):
         pytest.skip(MISSING)
     with simulated_cluster(folder, name) as plane:
         yield plane
+
+
+@pytest.fixture(scope="session", autouse=True)
+def fork_servers(share):
+    """Operators and commands start as forks. Those of the end-to-end tests start as a user's do."""
+    share(OPERATOR_MODULES)
+    share(COMMAND_MODULES)
 
 
 @pytest.fixture(scope="session")

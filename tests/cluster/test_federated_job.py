@@ -232,7 +232,7 @@ def test_jobs_with_the_same_name_in_two_namespaces_are_independent(running):
 
 
 def test_a_job_has_a_site_job_for_each_of_71_sites(federation):
-    sites = [federation.invite(f"site-{number}") for number in range(71)]
+    sites = federation.register(*(f"site-{number}" for number in range(71)))
     federation.start_hub()
     for site in sites:
         federation.heartbeat(site)

@@ -6,14 +6,16 @@ import json
 import os
 import shutil
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from hack.federation.installation import Installation, archives
+from hack.federation.installation import RESEARCH, Installation, archives
 from hack.kube.build import MISSING, binaries
 from hack.kube.container_runtime import unmount_below
 from hack.kube.network import CONSOLE
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
+from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM
 
 _NEEDED = ("containerd", "runc", "ctr", "nsenter", "iptables", "ip")
 
@@ -33,7 +35,7 @@ def real_nodes():
 
 
 @pytest.fixture(scope="session")
-def bare(real_nodes):
+def bare(real_nodes, request):
     """Two clusters with the hospitals' data and Fedward's images, but no installation."""
     if binaries() is None:
         pytest.skip(MISSING)
@@ -42,7 +44,8 @@ def bare(real_nodes):
     for left in (folder, Path("/run/fedward")):  # by a killed run
         unmount_below(left)
         shutil.rmtree(left, ignore_errors=True)
-    made = Installation(folder, archives())
+    has_faults = any(item.get_closest_marker("thorough") for item in request.session.items)
+    made = Installation(folder, archives(), throttles=has_faults)
     try:
         made.start()
         yield made
@@ -72,6 +75,22 @@ def federation(bare, mlflow):
     bare.install_hub("--set", "tracking.enabled=true", *servers)
     bare.hub.kubectl("create", "namespace", "research")
     bare.hub.kubectl("label", "namespace", "research", "pod-security.kubernetes.io/enforce=restricted")
-    for name in bare.sites:
-        bare.install_site(name, bare.invite(name))
+
+    # North installs the definitions that south uses. West is in the other cluster.
+    def join(*names):
+        for name in names:
+            bare.install_site(name, bare.invite(name))
+
+    with ThreadPoolExecutor() as pool:
+        west = pool.submit(join, "west")
+        join("north", "south")
+        west.result()
     return bare
+
+
+@pytest.fixture(scope="session")
+def pausing(federation):
+    """The `model` of a job without torch, which stays in round N while a site's data folder has a file `pause-N`."""
+    files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
+    federation.hub.kubectl("create", "configmap", "pausing", "-n", RESEARCH, *files)
+    return {"script": {"configMap": "pausing", "entry": PAUSING_PROGRAM.name}}

@@ -23,7 +23,7 @@ UPDATE_NBYTES = 560_000
 
 @pytest.fixture(scope="module")
 def prometheus(federation):
-    """Prometheus for the hub's cluster, which contains one hospital; started once the job has an aggregator."""
+    """Prometheus for the hub's cluster, which contains one hospital."""
     return Prometheus(federation.hub)
 
 
@@ -39,12 +39,12 @@ def trained(federation, prometheus, mlflow):
     credentials = {"MLFLOW_TRACKING_USERNAME": user, "MLFLOW_TRACKING_PASSWORD": password}
     secret = {"metadata": {"name": "ada"}, "stringData": credentials}
     federation.hub.plane.request("POST", f"/api/v1/namespaces/{RESEARCH}/secrets", secret)
+    prometheus.start()
     started = time.monotonic()
     federation.apply(JOB, tracking={"mlflow": {"uri": mlflow.address, "secretName": "ada"}})
     federation.wait_for_round(JOB, 1)
     federation.seconds["kubectl apply to first round open"] = time.monotonic() - started
     opened = time.monotonic()
-    prometheus.start()
     federation.wait_for_round(JOB, 4)
     mlflow.open()
     federation.wait_for_round(JOB, 5)

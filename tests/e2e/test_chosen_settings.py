@@ -62,6 +62,9 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
 
     digest = train_once_statistics_are_shared(federation, hospitals)
     assert resend(federation, west) == digest
+    # These two run beside each other, and beside the remaining checks of the first job.
+    submit_classification(federation, hospitals)
+    submit_pictures(federation, hospitals)
     federation.hub.kubectl("delete", "fjob", "automatic", "automatic-for-west", "-n", RESEARCH)
     wait_until("the job is gone at south", lambda: "automatic" not in kubectl(south, "get", "sjob,pods", "-o", "name"))
 
@@ -77,18 +80,22 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     assert own["count"] == (model / "cases.csv").read_text("utf-8").count(",validation,") > 0
     liver_scans.check_prediction(fedward, model, digest, tmp_path)
 
-    classify_and_predict(federation, hospitals, tmp_path / "classification")
-    segment_pictures(federation, hospitals, tmp_path / "pictures")
+    check_classification(federation, hospitals, tmp_path / "classification")
+    check_pictures(federation, hospitals, tmp_path / "pictures")
 
 
-def classify_and_predict(federation, hospitals, folder):
-    """Run the example's classification with differential privacy, and apply west's copy to new pictures."""
+def submit_classification(federation, hospitals):
+    """Apply the example's classification with differential privacy."""
     job = yaml.safe_load((ROOT / "examples/diagnosis.yaml").read_text())
     job["spec"]["sites"] = {"names": [site.name for site in hospitals]}
     for field, value in PRIVATE_SPEC.items():
         *parents, key = field.split(".")
         reduce(lambda section, name: section.setdefault(name, {}), parents, job["spec"])[key] = value
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
+
+
+def check_classification(federation, hospitals, folder):
+    """Wait for the classifier, and apply west's copy to new pictures."""
     status = federation.wait_for_end("diagnosis")
     assert ended(status) == "Completed", status
     assert "evaluation.noise" in {each["field"] for each in status["choices"]}
@@ -112,12 +119,16 @@ def classify_and_predict(federation, hospitals, folder):
     assert roc_auc_score([truth[name][0] == "malignant" for name in truth], [found[name] for name in truth]) > 0.6
 
 
-def segment_pictures(federation, hospitals, folder):
-    """Train on pictures of several sizes with the weights in the image, and apply west's copy to new ones."""
+def submit_pictures(federation, hospitals):
+    """Apply a job that trains on pictures of several sizes, with the weights in the image."""
     job = yaml.safe_load((ROOT / "examples/automatic.yaml").read_text())
     job["metadata"]["name"] = "outlines"
     job["spec"] |= short_training(hospitals, "photos")
     federation.hub.kubectl("apply", "-f", "-", manifest=job)
+
+
+def check_pictures(federation, hospitals, folder):
+    """Wait for the model of the pictures, and apply west's copy to new ones."""
     status = federation.wait_for_end("outlines")
 
     assert ended(status) == "Completed", status

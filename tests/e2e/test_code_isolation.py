@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
-from hack.federation.installation import HUB_PORT, RESEARCH, ROOT, ended, pods, scrape
+from hack.federation.installation import HUB_PORT, RESEARCH, ended, pods, scrape
 
 pytestmark = pytest.mark.e2e
 
@@ -16,14 +16,11 @@ REFUSED = {"TimeoutError", "gaierror"}
 
 
 @pytest.fixture(scope="module")
-def attempted(federation):
+def attempted(federation, pausing):
     """Run the attacks in a job's trainer, and return the result of each."""
-    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
-    federation.hub.kubectl("create", "configmap", JOB, "-n", RESEARCH, *files)
-    pause = federation.folder / "data/north/pause"
+    pause = federation.folder / "data/north/pause-2"
     pause.touch()
-    program = {"script": {"configMap": JOB, "entry": "pausing_program.py"}}
-    federation.apply(JOB, ["north"], model=program, rounds={"count": 2, "quorum": 1, "minSites": 1})
+    federation.apply(JOB, ["north"], model=pausing, rounds={"count": 2, "quorum": 1, "minSites": 1})
     federation.wait_for_round(JOB, 2)
     hospital = federation.hospital
     (trainer,) = pods(hospital, "north", "trainer")

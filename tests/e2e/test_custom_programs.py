@@ -4,55 +4,57 @@ from __future__ import annotations
 
 import pytest
 from hack.federation.installation import RESEARCH, ROOT, ended
+from tests.process.toy_federation import PROGRAM
 
 from fedward_operator.conditions import find
 
 pytestmark = pytest.mark.e2e
 
-PROGRAM = ROOT / "tests/process/toy_program.py"
 ALONE = {"count": 1, "quorum": 1, "minSites": 1, "deadline": "5m"}
+SCRIPT = {"configMap": "code", "entry": PROGRAM.name}
+AT_NORTH = {
+    "toy": {"script": SCRIPT},
+    "broken": {"script": SCRIPT | {"entry": "broken.py"}},
+    "toy-again": {"script": SCRIPT, "initial": {"job": "toy"}},
+}
+"""The `model` of each job that has one hospital."""
 
 
 @pytest.fixture(scope="module")
-def submit(federation):
-    """Apply a job for one hospital that runs a program from the ConfigMap; return a function that waits for its end."""
+def wait_for_end(federation):
+    """Apply all jobs at once, so that one runs while another waits for its pods."""
     texts = f"--from-file={PROGRAM}", "--from-literal=broken.py=import no_such_package"
     federation.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *texts)
+    for name, model in AT_NORTH.items():
+        federation.apply(name, ["north"], model=model, rounds=ALONE)
 
-    def apply(name, **model):
-        script = {"configMap": "code", "entry": PROGRAM.name}
-        federation.apply(name, ["north"], model={"script": script} | model, rounds=ALONE)
-        return lambda: federation.wait_for_end(name)
-
-    return apply
-
-
-def test_a_program_from_a_config_map_is_trained_and_continued_by_a_second_job(submit):
-    first, second = submit("toy"), submit("toy-again", initial={"job": "toy"})
-
-    assert ended(first()) == "Completed"
-    status = second()
-    assert ended(status) == "Completed", status
-
-
-def test_the_example_bundle_is_trained_from_a_config_map_with_secure_aggregation(federation):
     files = (f"--from-file={ROOT / 'examples/bundle' / folder}" for folder in ("configs", "scripts"))
     federation.hub.kubectl("create", "configmap", "bundle", "-n", RESEARCH, *files)
-    settings = {
-        "model": {"bundle": {"configMap": "bundle"}},
-        "evaluation": {"metric": "val_mean_dice"},
-        "aggregation": {"algorithm": "FedAvg", "secure": True},
-        "rounds": ALONE | {"quorum": 3},
-    }
-    federation.apply("bundle", ["north", "south", "west"], **settings)
+    federation.apply(
+        "bundle",
+        model={"bundle": {"configMap": "bundle"}},
+        training={"localEpochs": 1},
+        evaluation={"metric": "val_mean_dice"},
+        aggregation={"algorithm": "FedAvg", "secure": True},
+        rounds=ALONE | {"quorum": 3},
+    )
+    yield federation.wait_for_end
+    federation.hub.kubectl("delete", "fjob", "bundle", *AT_NORTH, "-n", RESEARCH)
 
-    status = federation.wait_for_end("bundle")
+
+def test_a_program_from_a_config_map_is_trained_and_continued_by_a_second_job(wait_for_end):
+    for name in ("toy", "toy-again"):
+        status = wait_for_end(name)
+        assert ended(status) == "Completed", status
+
+
+def test_the_example_bundle_is_trained_from_a_config_map_with_secure_aggregation(wait_for_end):
+    status = wait_for_end("bundle")
     assert ended(status) == "Completed", status
-    federation.hub.kubectl("delete", "fjob", "bundle", "-n", RESEARCH)
 
 
-def test_a_program_that_cannot_start_fails_its_job_with_a_message(submit):
-    status = submit("broken", script={"configMap": "code", "entry": "broken.py"})()
+def test_a_program_that_cannot_start_fails_its_job_with_a_message(wait_for_end):
+    status = wait_for_end("broken")
 
     assert ended(status) == "Failed"
     failed = find(status["conditions"], "Failed")

@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 import numpy as np
 import pytest
 from cryptography import x509
-from hack.federation.installation import RESEARCH, ROOT, ended, has_successor, pods, volume
+from hack.federation.installation import RESEARCH, ended, has_successor, pods, volume
 from hack.kube.waiting import PATIENCE_S, wait_until
 
 from fedward_protocol.tensors import read_tensors
@@ -99,11 +99,8 @@ def test_a_job_completes_after_losing_a_component(running, part, how):
     completes(federation, name)
 
 
-def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(federation, tmp_path):
-    hub, pause = federation.hub, federation.folder / "data/north/pause"
-    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
-    hub.kubectl("create", "configmap", "pausing", "-n", RESEARCH, *files)
-    program = {"script": {"configMap": "pausing", "entry": "pausing_program.py"}}
+def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(federation, pausing, tmp_path):
+    hub, pause = federation.hub, federation.folder / "data/north/pause-2"
 
     def model_of(name):
         completes(federation, name)
@@ -112,7 +109,7 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
         return read_tensors(tmp_path / name / "model.safetensors")
 
     pause.touch()
-    federation.apply("masked", model=program, **SECURE)
+    federation.apply("masked", model=pausing, **SECURE)
     federation.wait_for_round("masked", 2)
     # Another site's update shows that the masks are agreed.
     releases = volume(hub, "west", "fedward-gateway-state") / "releases"
@@ -122,7 +119,7 @@ def test_secure_aggregation_gives_the_plain_model_although_a_site_is_killed(fede
     pause.unlink()
     masked = model_of("masked")
 
-    federation.apply("plain", model=program, rounds=SECURE["rounds"], aggregation={"algorithm": "FedAvg"})
+    federation.apply("plain", model=pausing, rounds=SECURE["rounds"], aggregation={"algorithm": "FedAvg"})
     for name, values in model_of("plain").items():
         np.testing.assert_allclose(masked[name], values, atol=1e-4)
         assert not np.array_equal(masked[name], values)

@@ -11,7 +11,7 @@ from fedward_operator import naming
 pytestmark = [pytest.mark.e2e, pytest.mark.thorough]
 
 SITES = ("north", "south")
-PROGRAMS = ("process/toy_program.py", "e2e/pausing_program.py", "e2e/unreliable_program.py")
+PROGRAMS = ("process/toy_program.py", "process/pausing_program.py", "e2e/unreliable_program.py")
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def test_a_job_survives_a_failing_and_then_a_hanging_program(federation, apply):
 def test_a_hub_that_is_lost_during_a_job_is_restored_and_makes_the_same_model(
     federation, manual_approval, apply, tmp_path
 ):
-    hub, pause = federation.hub, federation.folder / "data/north/pause"
+    hub, pause = federation.hub, federation.folder / "data/north/pause-2"
 
     def start(name):
         apply(name, "pausing_program.py")

@@ -18,9 +18,13 @@ CHECKS = {"pod/fedward-hub-check", "pod/fedward-site-check"}
 KUBERNETES_OWN = {"configmap/kube-root-ca.crt", "serviceaccount/default"}
 
 
-def test_a_revoked_hospital_is_removed_from_a_running_job(federation):
-    federation.apply("leaving", rounds={"count": 5, "quorum": 2, "minSites": 2, "deadline": "10m", "grace": "5s"})
-    federation.wait_for_round("leaving", 1)
+def test_a_revoked_hospital_is_removed_from_a_running_job(federation, pausing):
+    pauses = [federation.folder / "data" / site / "pause-2" for site in federation.sites]
+    for pause in pauses:
+        pause.touch()
+    rounds = {"count": 3, "quorum": 2, "minSites": 2, "deadline": "10m", "grace": "1s"}
+    federation.apply("leaving", model=pausing, rounds=rounds)
+    federation.wait_for_round("leaving", 2)
     west = partial(federation.site_of, "leaving", "west")
     wait_until("west trains", lambda: west().get("state") in ("Training", "Submitted"))
     began = time.monotonic()
@@ -28,6 +32,8 @@ def test_a_revoked_hospital_is_removed_from_a_running_job(federation):
     wait_until("west is revoked", lambda: west().get("reason") == "SiteRevoked")
     federation.seconds["revoked until it is out of a running job"] = time.monotonic() - began
     wait_until("west is disconnected", lambda: federation.connected()["west"] == ("False", "Revoked"))
+    for pause in pauses:
+        pause.unlink()
     assert ended(federation.wait_for_end("leaving")) == "Completed"
     assert west()["state"] == "Failed"
     federation.hub.kubectl("delete", "fjob", "leaving", "-n", RESEARCH)

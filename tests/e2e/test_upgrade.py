@@ -15,6 +15,7 @@ from hack.federation import installation
 from hack.federation.installation import RESEARCH, ROOT, ended, pods, volume
 from hack.kube.waiting import wait_until
 from tests import releases
+from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM
 
 pytestmark = [pytest.mark.e2e, pytest.mark.upgrade]
 
@@ -51,7 +52,7 @@ def released(bare, tmp_path):
         for name in SITES:
             bare.install_site(name, bare.invite(name))
     bare.hub.kubectl("create", "namespace", RESEARCH)
-    files = (f"--from-file={ROOT / 'tests' / each}" for each in ("process/toy_program.py", "e2e/pausing_program.py"))
+    files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     bare.hub.kubectl("create", "configmap", "code", "-n", RESEARCH, *files)
     return bare
 
@@ -92,7 +93,7 @@ def wait_for_version(cluster, namespace, component, version):
 
 def test_a_job_completes_across_an_upgrade_with_ledger_and_audit_chain_intact(released):
     hub, north, west = released.hub, released.sites["north"], released.sites["west"]
-    pause = released.folder / "data/north/pause"
+    pause = released.folder / "data/north/pause-2"
     pause.touch()
     hub.kubectl("apply", "-f", "-", manifest=job("during", 3))
     before = released.wait_for_round("during", 2)

@@ -8,9 +8,9 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
+from hack.forks import Share
 from tests.process.hospital import Hospital
 from tests.process.mlflow_proxy import FaultyProxy, mlflow_server
-from tests.process.shared_servers import Share, shared_servers
 from tests.process.toy_federation import federate
 
 from fedward_cli.local.processes import SERVICES, SHARED_FORKSERVERS, Ports, preloaded_for_task
@@ -20,12 +20,10 @@ from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION
 
 
 @pytest.fixture(scope="session", autouse=True)
-def share() -> Iterator[Share]:
+def toy_servers(share: Share) -> None:
     """Runs fork their aggregator, gateways, agents and programs without torch from servers of this worker."""
-    with shared_servers() as share:
-        share(SERVICES)
-        share([])
-        yield share
+    share(SERVICES)
+    share([])
 
 
 @pytest.fixture(scope="session")

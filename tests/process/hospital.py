@@ -8,7 +8,7 @@ import subprocess
 import urllib.request
 from datetime import UTC, datetime
 
-from tests.process.toy_federation import documents
+from tests.process.toy_federation import PAUSING_PROGRAM, documents
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.local.attempts import begin
@@ -23,7 +23,8 @@ class Hospital:
     """A hub's aggregator, and a hospital's gateway and trainer."""
 
     def __init__(self, folder, ports, rounds, issued_at=None):
-        job = documents(folder, (f"sites.names=[{SITE}]", f"rounds.count={rounds}", "rounds.minSites=1"))
+        settings = (f"sites.names=[{SITE}]", f"rounds.count={rounds}", "rounds.minSites=1")
+        job = documents(folder, (*settings, f"model.script.entry={PAUSING_PROGRAM.name}"), PAUSING_PROGRAM)
         self.out = Folder(folder / "out")
         self.out.make()
         self.attempt = attempt = begin(self.out, job)
@@ -36,6 +37,8 @@ class Hospital:
         write_job_tokens(self.out, job, attempt, self.aggregator, now)
         self._commands = Commands(self.out, attempt, addresses)
         self._data = job.data_folder(SITE)
+        self.pause = self._data / "pause-2"
+        """The trainer stays in round 2 while this file exists."""
         self._started = []
 
     def start(self, gateway=NOTHING, trainer=NOTHING):

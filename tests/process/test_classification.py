@@ -2,7 +2,6 @@
 
 import csv
 import shutil
-import subprocess
 from types import SimpleNamespace
 
 import numpy as np
@@ -10,7 +9,7 @@ import pytest
 from hack.dicom_files import write_series
 from PIL import Image
 from sklearn.metrics import roc_auc_score
-from tests import releases
+from tests.process.in_process import fedward
 from tests.unit.cli.trained_models import predict
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
@@ -21,12 +20,6 @@ from fedward_imaging.training.pretrained import VARIABLE
 from fedward_protocol.classifier import show_threshold
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
-
-
-def fedward(*arguments):
-    done = subprocess.run([*releases.FEDWARD, *map(str, arguments)], capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 def rows_of(table):

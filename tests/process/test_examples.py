@@ -66,11 +66,12 @@ def check_completed(out: Path, metric: str) -> None:
     assert all(metric in site.metrics for site in result.sites)
 
 
+@pytest.mark.extended
 def test_the_nnunet_example_ends_with_a_model_that_nnunet_predicts_with(tmp_path):
     *prepare, federate, export, predict = header_commands("nnunet/train.py")
     for command in prepare:
         run(command, tmp_path)
-    run(federate, tmp_path, "--set=rounds.count=1", "--set=training.localSteps=2")
+    run(federate, tmp_path, "--set=rounds.count=1", "--set=training.localSteps=2", "--set=sites.names=[north]")
     check_completed(tmp_path / "out/nnunet", "dice")
     run(export, tmp_path)
     scan = min((tmp_path / "data/volumes/south/imagesTr").iterdir())

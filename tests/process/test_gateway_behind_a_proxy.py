@@ -46,12 +46,14 @@ def test_a_proxys_refusal_is_logged_with_its_status(hospital, proxy, login):
 
 
 def test_a_job_survives_a_restart_of_the_proxy(hospital, proxy):
-    north = hospital(rounds=40)
+    north = hospital(rounds=3)
+    north.pause.touch()
     north.start(proxy.environment())
-    wait_until("a few rounds", north.round, is_it=lambda number: number > 3)
+    wait_until("the second round", north.round, is_it=lambda number: number == 2)
     proxy.kill()
+    north.pause.unlink()
     wait_until("the lost connection is logged", north.log, is_it=lambda log: "Connection refused" in log)
-    assert 3 < north.round() < 40
+    assert north.round() == 2
     proxy.start()
     assert north.completes()
     assert set(proxy.requests()) == {f"CONNECT {north.aggregator}"}

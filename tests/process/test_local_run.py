@@ -13,15 +13,15 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from hack.kube.waiting import PATIENCE_S
+from hack.kube.waiting import PATIENCE_S, wait_until
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
-from tests.process.toy_federation import PROGRAM, SITES, documents, federate
+from tests.process.toy_federation import PAUSING_PROGRAM, PROGRAM, documents, federate
 
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.local.processes import SHARED_FORKSERVERS
 from fedward_cli.local.run import run_local
-from fedward_cli.records import METRICS, Result, read_result, read_rounds
+from fedward_cli.records import METRICS, Result, read_closed, read_result, read_rounds
 from fedward_node.gateway.audit import verify
 from fedward_protocol.tensors import read_tensors
 
@@ -146,35 +146,43 @@ def test_a_completed_job_is_not_run_again(ran: tuple[Path, Result], tmp_path: Pa
     assert points_of(out / "tensorboard" / "north") == [0, 1, 2, 3]
 
 
-def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    out, undisturbed = tmp_path / "out", tmp_path / "undisturbed"
-    expected = federate(undisturbed, overrides=("rounds.count=20",))
-    command = [*FEDWARD, "run", str(documents(tmp_path).path), "--rounds", "20", "--out", str(out)]
-    monkeypatch.delenv(SHARED_FORKSERVERS)  # the run's own fork servers must end with it too
+def test_an_interrupted_run_continues_to_the_same_model(tmp_path: Path) -> None:
+    out = tmp_path / "out"
+    settings = ("sites.names=[north, south]", "rounds.count=4", f"model.script.entry={PAUSING_PROGRAM.name}")
+    expected = federate(tmp_path / "undisturbed", overrides=settings, program=PAUSING_PROGRAM)
+    job = documents(tmp_path, settings, PAUSING_PROGRAM)
+    command = [*FEDWARD, "run", str(job.path), *(f"--set={each}" for each in settings), "--out", str(out)]
+    pauses = {number: tmp_path / f"north/pause-{number}" for number in (2, 4)}
+    for pause in pauses.values():
+        pause.touch()
+    # The run's own fork servers must end with it too.
+    environment = {name: value for name, value in os.environ.items() if name != SHARED_FORKSERVERS}
 
-    stopped = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-    until(stopped, "round 2/20")
+    stopped = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
+    wait_until("round 1 is closed", lambda: read_closed(out) or stopped.poll() is not None)
     stopped.send_signal(signal.SIGINT)
     assert stopped.wait() == 130
     assert processes_of(out) == []
     assert read_result(out).state == "Stopped"
 
-    killed = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
+    pauses[2].unlink()
+    killed = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment)
     until(killed, "attempt 2")
     until(killed, "round")
     killed.kill()
     killed.wait()
     wait_for_the_end_of(processes_of(out))
 
-    result = federate(tmp_path, overrides=("rounds.count=20",))
+    pauses[4].unlink()
+    result = federate(tmp_path, overrides=settings, program=PAUSING_PROGRAM)
 
     assert (result.state, result.attempt) == ("Completed", 3)
     assert result.model is not None
     assert expected.model is not None
     assert result.model.digest == expected.model.digest
-    assert len(read_rounds(out)) == 20 * 3 + 3
-    assert points_of(out / "tensorboard") == list(range(21))
-    assert all(verify(out / "audit" / site).is_intact for site in SITES)
+    assert len(read_rounds(out)) == 4 * 2 + 2
+    assert points_of(out / "tensorboard") == list(range(5))
+    assert all(verify(out / "audit" / site).is_intact for site in ("north", "south"))
 
 
 def test_a_failure_of_a_program_is_reported_without_patient_data(tmp_path: Path) -> None:

@@ -1,10 +1,9 @@
 """The example's classification with differential privacy, whose scores leave with noise. `make e2e` runs it too."""
 
 import json
-import subprocess
 
 import pytest
-from tests import releases
+from tests.process.in_process import fedward
 from tests.unit.imaging.classification.factories import (
     PRIVATE_PATIENTS,
     PRIVATE_SPEC,
@@ -25,12 +24,10 @@ def test_a_private_classifier_is_chosen_and_tested_by_noisy_scores_within_its_ep
         write_pictures(tmp_path / site, 1000 * number, PRIVATE_PATIENTS)
     options = [f"--site={site}={tmp_path / site}" for site in SITES]
     options += [f"--set={field}={json.dumps(value)}" for field, value in PRIVATE_SPEC.items()]
-    command = [*releases.FEDWARD, "run", *options, "--target=diagnosis", f"--out={tmp_path / 'run'}"]
 
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    printed = fedward("run", *options, "--target=diagnosis", f"--out={tmp_path / 'run'}")
 
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "with noise" in done.stdout + done.stderr
+    assert "with noise" in printed
     result = read_result(tmp_path / "run")
     assert all(score.has_noise and score.low <= score.value <= score.high for score in result.scores)
     overall = {(score.split, score.metric): score.value for score in result.scores if not score.site}

@@ -5,7 +5,7 @@ import os
 import numpy as np
 import pytest
 from PIL import Image
-from tests.process.test_classification import fedward
+from tests.process.in_process import fedward
 from tests.unit.cli.scans import write_site
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 

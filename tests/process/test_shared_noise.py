@@ -1,10 +1,9 @@
 """A classification job whose sites share the noise, from the command line to the audit log."""
 
 import json
-import subprocess
 
 import pytest
-from tests import releases
+from tests.process.in_process import fedward
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
 pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("classification_server")]
@@ -23,12 +22,9 @@ def test_three_small_sites_are_warned_and_spend_the_promised_epsilon(tmp_path):
     for number, site in enumerate(SITES):
         write_pictures(tmp_path / site, 100 * number, 20)
     options = [f"--site={site}={tmp_path / site}" for site in SITES] + [f"--set={each}" for each in SETTINGS]
-    command = [*releases.FEDWARD, "run", *options, "--target=diagnosis", "--rounds=3", f"--out={tmp_path / 'run'}"]
 
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    printed = fedward("run", *options, "--target=diagnosis", "--rounds=3", f"--out={tmp_path / 'run'}")
 
-    printed = done.stdout + done.stderr
-    assert done.returncode == 0, printed
     assert printed.index("learn little for its ε: with 769 trained parameters") < printed.index("round 1/3")
     lines = [line for log in (tmp_path / "run/audit").rglob("*.jsonl") for line in log.read_text().splitlines()]
     updates = [record["facts"] for record in map(json.loads, lines) if record["event"] == "update"]

@@ -12,6 +12,7 @@ from types import MappingProxyType
 
 import numpy as np
 import pytest
+from hack.forks import forked_programs
 from tests.process.toy_federation import federate
 from tests.unit.node.factories import make_plan
 
@@ -108,6 +109,19 @@ async def started(
         await program.close(finished=True)
 
 
+@pytest.fixture
+def forked(share):
+    """The test's programs are forks, as in a local run. Those of the other tests start as in a pod."""
+    with forked_programs(share([])):
+        yield
+
+
+@pytest.fixture
+def forked_with_torch(share):
+    with forked_programs(share(["torch"])):
+        yield
+
+
 def round_of(folder: Path, number: int) -> Task:
     """Return the task to train the model of the round before."""
     models = (folder / f"{each}.safetensors" for each in (number - 1, number))
@@ -160,6 +174,7 @@ async def test_a_round_has_a_result_although_the_program(tmp_path, monkeypatch, 
         ("np.random.default_rng(-1)", "ValueError in train.py, line 11; .*"),
     ],
 )
+@pytest.mark.usefixtures("forked")
 async def test_a_permanent_failure_of_a_program_has_a_message(tmp_path, work, message):
     async def run():
         async with started(tmp_path, SMALL.format(work=work), w=(2, 2)) as program:
@@ -225,6 +240,7 @@ async def test_torchrun_starts_several_processes_and_the_first_one_submits(tmp_p
 
 
 @pytest.mark.torch
+@pytest.mark.usefixtures("forked_with_torch")
 async def test_fedprox_reduces_drift_between_heterogeneous_sites(tmp_path):
     losses = []
     for weight in (0.0, 1.0):

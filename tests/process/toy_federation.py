@@ -11,6 +11,7 @@ from fedward_cli.records import Result
 from fedward_cli.terminal.view import View
 
 PROGRAM = Path(__file__).parent / "toy_program.py"
+PAUSING_PROGRAM = PROGRAM.with_name("pausing_program.py")
 SITES = ("east", "north", "south")
 
 JOB = """

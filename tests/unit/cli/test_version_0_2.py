@@ -90,6 +90,7 @@ def test_the_same_command_resumes_and_continues_the_stored_plan(begun, name):
 
 
 @pytest.mark.torch
+@pytest.mark.extended
 def test_a_model_and_its_bundle_predict_the_same_voxels(tmp_path):
     write_site(tmp_path / "north")
     releases.run_python("0.2.0", DELIVER_AND_PREDICT, tmp_path)

@@ -179,6 +179,7 @@ def test_a_job_token_is_valid(stored):
 
 @pytest.mark.torch
 @pytest.mark.parametrize("version", VERSIONS)
+@pytest.mark.extended
 def test_segmentations_and_a_classifier_predict_the_same(tmp_path, version):
     def classes(folder):
         with (folder / "predictions.csv").open(encoding="utf-8-sig", newline="") as file:

@@ -1,7 +1,6 @@
 """Skipped tests are summarised, and fail in continuous integration."""
 
 import os
-import shutil
 import subprocess
 import sys
 
@@ -21,11 +20,12 @@ def test_scans():
 
 @pytest.mark.parametrize("strict", ["", "1"])
 def test_only_a_missing_prerequisite_fails_and_only_when_strict(tmp_path, strict):
-    shutil.copy(ROOT / "tests/conftest.py", tmp_path)
     (tmp_path / "test_two.py").write_text(TESTS)
     environment = os.environ | {"FEDWARD_TEST_STRICT": strict, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    done = subprocess.run([sys.executable, "-m", "pytest", "--skipped=unit"], cwd=tmp_path, env=environment)
-    summary = (tmp_path / "unit").read_text()
+    environment["PYTHONPATH"] = str(ROOT)
+    command = [sys.executable, "-m", "pytest", "-p", "tests.conftest", "--skipped=skipped"]
+    done = subprocess.run(command, cwd=tmp_path, env=environment)
+    summary = (tmp_path / "skipped").read_text()
     assert done.returncode == (1 if strict else 0)
-    assert "1 unit: set FEDWARD_TEST_DATA" in summary
-    assert ("1 unit: no helm: run make kube" in summary) == (not strict)
+    assert "1 set FEDWARD_TEST_DATA" in summary
+    assert ("1 no helm: run make kube" in summary) == (not strict)

@@ -10,8 +10,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 import yaml
+from hack.forks import forked_programs
 from tests.unit.node.trainer import brats_folders as folders
 
+from fedward_cli.local.processes import preloaded
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task, create_first_model
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.reasons import RefusedError
@@ -53,15 +55,16 @@ class Trained:
 
 
 @pytest.fixture(scope="module")
-def trained(tmp_path_factory):
+def trained(tmp_path_factory, share):
     folder = tmp_path_factory.mktemp("bundle")
     data = folders.brats(folder / "data", 5)
     (data / "held_out.txt").write_text("1")
     plan = folders.a_plan(model={"bundle": {"files": changed(add_difficult_features)}}, training={"localEpochs": 2})
     models = [folder / f"{number}.safetensors" for number in range(4)]
-    create_first_model(plan, models[0])
     progress = []
-    return Trained(models, asyncio.run(train(plan, data, folder, models, progress.append)), progress)
+    with forked_programs(share(preloaded(plan))):
+        create_first_model(plan, models[0])
+        return Trained(models, asyncio.run(train(plan, data, folder, models, progress.append)), progress)
 
 
 async def train(plan, data, folder, models, follow):

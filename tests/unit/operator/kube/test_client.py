@@ -195,12 +195,16 @@ async def test_only_refusals_that_a_retry_cannot_change_are_final():
 async def test_a_hanging_server_is_unavailable(server, client, monkeypatch):
     monkeypatch.setattr(module, "_WATCH_TIMEOUT", module.aiohttp.ClientTimeout(sock_read=0.05))
 
+    is_over = asyncio.Event()
+
     async def hang(request):
-        await asyncio.sleep(10)
+        await is_over.wait()
+        return web.Response()
 
     server.responses = [hang]
     with pytest.raises(UnavailableError):
         await all_of(client.watch(POD, None, {}, "5"))
+    is_over.set()
 
 
 @pytest.mark.parametrize("response", [refusal(401, "Unauthorized", "no"), web.Response(text="<html>")])

@@ -1,4 +1,4 @@
-"""Fork servers that all runs of a test worker share, so that each module is imported once."""
+"""Fork servers that all tests of a worker share, so that each slow module is imported once."""
 
 from __future__ import annotations
 
@@ -7,17 +7,28 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
 import pytest
-from hack.kube.waiting import wait_until
 
 from fedward import forkserver
 from fedward_cli.local import reaper
-from fedward_cli.local.processes import SHARED_FORKSERVERS, environment, forkserver_argv, shared_socket
+from fedward_cli.local.processes import (
+    SHARED_FORKSERVERS,
+    environment,
+    forkserver_argv,
+    running_shared_server,
+    shared_socket,
+)
 from fedward_imaging.training.openmp import limit_spinning
+from hack.kube.waiting import wait_until
 
-Share = Callable[[Sequence[str]], None]
-"""Starts a server of these modules, which runs use from then on, also those of a `fedward` command."""
+PLAIN = (sys.executable, "-m")
+Share = Callable[[Sequence[str]], Path | None]
+"""Starts a server of these modules unless it runs, and returns its socket; None on a system without fork servers.
+
+Local runs use the server from then on, also those of a `fedward` command.
+"""
 
 
 @contextmanager
@@ -31,10 +42,12 @@ def shared_servers() -> Iterator[Share]:
         reaping = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, bufsize=0))
         stack.callback(reaping.kill)
 
-        def share(modules: Sequence[str]) -> None:
+        def share(modules: Sequence[str]) -> Path | None:
             if not forkserver.is_available():
-                return
+                return None
             socket = shared_socket(modules)
+            if socket.exists():
+                return socket
             server = subprocess.Popen(
                 forkserver_argv(socket, modules),
                 stdin=subprocess.DEVNULL,
@@ -47,5 +60,21 @@ def shared_servers() -> Iterator[Share]:
             stack.callback(server.kill)
             reaping.stdin.write(f"+{server.pid}\n".encode())
             wait_until("the fork server listens", socket.exists)
+            return socket
 
         yield share
+
+
+@contextmanager
+def forked_programs(server: Path | None) -> Iterator[None]:
+    """Let a server start the training programs of this process, as in a local run."""
+    with pytest.MonkeyPatch.context() as patch:
+        if server is not None:
+            patch.setenv(forkserver.VARIABLE, str(server))
+        yield
+
+
+def python(modules: Sequence[str]) -> tuple[str, ...]:
+    """Return `python -m`, or what takes its place while a shared server of these modules runs."""
+    socket = running_shared_server(modules)
+    return (*forkserver.CLIENT, "--socket", str(socket)) if socket else PLAIN
