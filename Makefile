@@ -1,11 +1,17 @@
 # Everything runs in .venv, which `make setup` fills from the locked, hashed requirements.
 PYTHON ?= python3
+SLOWEST ?= 10
+COMPILE ?= --compile-bytecode
 VENV   := .venv
 BIN    := $(VENV)/bin
 READY  := $(VENV)/.ready
 DEMO_READY := $(VENV)/.ready-for-demo
 REQUIREMENTS := scripts/requirements
-SKIPPED := .pytest_cache/skipped
+SKIPPED := .pytest_cache/skipped.txt
+PYTEST := OMP_NUM_THREADS=1 $(BIN)/pytest -q --slowest=$(SLOWEST)
+# Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
+BY_FILE := --dist loadfile --no-loadscope-reorder
+NO_CLUSTERS := --ignore=tests/cluster --ignore=tests/e2e
 QUICK := tests/unit/protocol tests/unit/operator tests/unit/server
 LOCKED := operator server gateway tracker node phantom cli
 DEMO_LOCKS := $(foreach extra,cli node phantom server,$(REQUIREMENTS)/$(extra).txt)
@@ -15,7 +21,7 @@ marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process cluster extended kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -31,7 +37,7 @@ INSTALL := $(BIN)/uv pip install --quiet --python $(BIN)/python
 setup: $(READY) ## the virtual environment, with every part of Fedward and the developer tools
 $(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
 	$(create_environment)
-	@$(BIN)/uv pip sync --quiet --compile-bytecode --python $(BIN)/python --require-hashes $(REQUIREMENTS)/dev.txt
+	@$(BIN)/uv pip sync --quiet $(COMPILE) --python $(BIN)/python --require-hashes $(REQUIREMENTS)/dev.txt
 	@# rt-utils installs its own tests under this name, where they would hide ours.
 	@rm -rf $(VENV)/lib/python*/site-packages/tests
 	@$(INSTALL) --no-deps --no-build-isolation --editable .
@@ -40,7 +46,7 @@ $(READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(REQUIREMENTS)/dev.txt
 # A part of what `setup` installs, in the same versions, so either can follow the other.
 $(DEMO_READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(DEMO_LOCKS)
 	$(create_environment)
-	@$(INSTALL) --compile-bytecode --require-hashes $(addprefix -r ,$(DEMO_LOCKS))
+	@$(INSTALL) $(COMPILE) --require-hashes $(addprefix -r ,$(DEMO_LOCKS))
 	@sed -n '/^editables==/,/[^\\]$$/p' $(REQUIREMENTS)/dev.txt | $(INSTALL) --require-hashes -r -
 	@$(INSTALL) --no-deps --no-build-isolation --editable .
 	@touch $@
@@ -53,10 +59,12 @@ demo: $(DEMO_READY) ## four synthetic hospitals train one model on this machine,
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process and not extended' $(QUICK)
 
-test: static unit process cluster ## every check, and the tests that need no containers, except `make extended`
+# One session collects and imports once. mypy and mkdocs use one core each, and run beside it.
+test: lint imports ## every check, and the unit and process tests; needs no Kubernetes
+	@$(MAKE) --no-print-directory -j 3 unit-and-process types docs
 	@echo "Passed. Skipped tests, and what they need:"
-	@grep -h . $(SKIPPED)/* || echo "    none"
-	@echo "Not included: make extended, make e2e, upgrade and tutorial (as root, after make kube nodes), make kueue, make gpu"
+	@grep -h . $(SKIPPED) || echo "    none"
+	@echo "Not included: make cluster, extended, e2e and others; see docs/contributor.md"
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports docs
@@ -67,15 +75,19 @@ types: setup
 	@$(BIN)/mypy
 imports: setup
 	@$(BIN)/lint-imports
+unit-and-process: setup
+	@$(PYTEST) -n 2 $(BY_FILE) --skipped=$(SKIPPED) -m 'not extended' $(NO_CLUSTERS)
 unit: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 -m 'not process and not cluster and not e2e and not extended'
-# Each file stays in one worker, which shares its runs. In the order of their names, the short files come last.
+	@$(PYTEST) -n 2 $(BY_FILE) -rfEs -m 'not process and not extended' $(NO_CLUSTERS)
 process: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile --no-loadscope-reorder -m 'process and not extended' $(call marked,process)
-cluster: setup
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q --skipped=$(SKIPPED)/$@ -n 2 --dist loadfile -m cluster tests/cluster
-extended: setup ## federations of mixed releases, their stored runs, and simulations of the coverage of intervals
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -n 2 -m extended $(call marked,extended)
+	@$(PYTEST) -n 2 $(BY_FILE) -rfEs -m 'process and not extended' $(call marked,process)
+# These tests often wait for timers, so a third worker keeps both cores busy.
+cluster: setup  ## operators, charts and commands against a real API server (after `make kube`)
+	@$(PYTEST) -n 3 $(BY_FILE) -rfEs -m cluster tests/cluster
+extended: setup ## runs of earlier releases, the nnU-Net example, and simulations of the coverage of intervals
+	@$(PYTEST) -n 2 -rfEs -m 'extended and not thorough' $(call marked,extended)
+extended-all: setup ## the same, and mixed federations with the oldest releases
+	@$(PYTEST) -n 2 -rfEs -m extended $(call marked,extended)
 kueue: setup    ## test trainers behind a real Kueue, which is built first (after `make kube`)
 	@$(BIN)/pytest -q -rs tests/cluster/with_kueue.py
 installs: setup ## install each extra in an empty environment; train and predict with the newest and lowest versions
@@ -94,9 +106,9 @@ nodes:          ## install what real nodes and images take (Debian, as root)
 	@scripts/prepare_nodes.sh
 	@scripts/prepare_monitoring.sh
 e2e: setup      ## two real clusters of containers, three hospitals, the charts, one trained model (root; after `make kube nodes`)
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m 'e2e and not thorough' tests/e2e
+	@$(PYTEST) -rfEs -m 'e2e and not thorough' tests/e2e
 e2e-all: setup  ## the same, and everything that can go wrong in it
-	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e
+	@$(PYTEST) -rfEs -m e2e tests/e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
 tutorial: setup ## run the commands of docs/tutorial-cluster.md on such a cluster

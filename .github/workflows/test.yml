@@ -27,4 +27,4 @@ jobs:
       - name: Check the types for macOS
         run: sudo .venv/bin/mypy --platform darwin
       - name: Test
-        run: sudo env "PATH=$PATH" FEDWARD_TEST_STRICT=1 make test extended docs
+        run: sudo env "PATH=$PATH" FEDWARD_TEST_STRICT=1 make test cluster extended-all
