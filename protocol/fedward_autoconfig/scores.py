@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 
-from fedward_autoconfig.capabilities import Capability
+from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_autoconfig.draft import Draft
-from fedward_protocol.plan import Data, DifferentialPrivacy, ScoreNoise, Training, metric_name
+from fedward_protocol.plan import Data, DifferentialPrivacy, Plan, ScoreNoise, Training, metric_name
 from fedward_protocol.plan.evaluation import MOST_SCORE_DELTA, SCORE_EPSILONS
 from fedward_protocol.privacy.gaussian import gaussian_epsilon
 from fedward_protocol.privacy.score_noise import can_have_noise
@@ -33,6 +33,17 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
     if draft.get("evaluation.noise") is not None and draft.get("rounds.patience") is None:
         reason = "each further validation would add noise to all of them"
         draft.choose("evaluation.every", max(1, draft.get("rounds.count")), reason)
+
+
+def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
+    """Return a warning if the scores of a private automatic plan are exact only because a site cannot add the noise."""
+    task = plan.model.built_in_task
+    obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
+    if task is None or obstacle is None or plan.training.differential_privacy is None or plan.evaluation.noise:
+        return None
+    if not can_have_noise(task, plan.evaluation.metric, tuple(plan.data.regions or ())):
+        return None
+    return f"the scores leave without noise, so the job's ε does not cover them, because {obstacle}"
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:

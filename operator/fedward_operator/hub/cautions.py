@@ -7,6 +7,7 @@ from typing import Any
 
 from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
+from fedward_autoconfig.scores import exact_scores_warning
 from fedward_autoconfig.targets import names_show_positive
 from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.classes import class_name
@@ -37,6 +38,8 @@ def cautions(
         return warnings
     if task := plan.model.built_in_task:
         warnings += rules_of(task).cautions(plan, list(sites))
+    if exact_scores := exact_scores_warning(plan, capabilities):
+        warnings.append(exact_scores)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
         warnings.append(
             "nothing records how model.initial prepares its scans, so model.auto derives that from these data; name "

@@ -14,6 +14,7 @@ from fedward_autoconfig import configure
 from fedward_autoconfig.capabilities import Capabilities, Capability, Obstacle
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.inheritance import inherit
+from fedward_operator.hub.cautions import cautions
 from fedward_operator.hub.planning import UnresolvableError
 
 IMAGE = "registry.example.org/own:1"
@@ -63,6 +64,24 @@ def test_the_gateways_decide_on_noisy_scores_whatever_the_image(statistics, data
 
     assert own == usual
     assert (own.noise and own.noise.epsilon) == epsilon
+
+
+@pytest.mark.parametrize(
+    ("versions", "settings", "cause"),
+    [
+        (["0.4.0", "0.3.0"], {"training": PRIVATE}, "version 0.3"),
+        (["0.4.0", ""], {"training": PRIVATE}, "not reported"),
+        (["0.4.0"], {"training": PRIVATE}, None),
+        (["0.3.0"], {}, None),
+        (["0.3.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, None),
+    ],
+)
+def test_a_private_job_is_warned_if_only_a_site_keeps_the_noise_from_its_scores(versions, settings, cause):
+    plan, _ = planned(VOLUMES, None, None, versions, **settings)
+
+    warnings = cautions({"model": {"auto": {}}, "data": {}}, plan, None, capabilities=Capabilities.of_sites(versions))
+
+    assert [cause in each for each in warnings if "without noise" in each] == ([True] if cause else [])
 
 
 @pytest.mark.parametrize("image", [None, IMAGE])
