@@ -4,6 +4,7 @@ set -euo pipefail
 packages=(
   containernetworking-plugins conntrack iproute2 ipset iptables             # nodes
   buildah mmdebstrap                                                        # images
+  python3-venv                                                              # the interpreter of .ci/run
   tinyproxy nginx libnginx-mod-stream                                       # a hospital's proxy, the hub's ingress proxy
   zsh fish libfaketime                                                      # shells with completion, wrong clocks
   orthanc orthanc-dicomweb dicom3tools dcm2niix                             # a PACS, and other readers of DICOM

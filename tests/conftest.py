@@ -1,5 +1,6 @@
 """Settings for all tests, and what happens when one is skipped."""
 
+import gc
 import os
 import re
 import runpy
@@ -44,6 +45,10 @@ def pytest_collection_modifyitems(config, items):
     if config.option.markexpr != "upgrade":
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("upgrade")])
         items[:] = [item for item in items if not item.get_closest_marker("upgrade")]
+
+
+def pytest_collection_finish():
+    gc.freeze()  # what was imported stays, and each collection in a test would scan it for a second
 
 
 def reason_of(report):

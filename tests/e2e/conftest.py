@@ -88,9 +88,10 @@ def federation(bare, mlflow):
     return bare
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def pausing(federation):
     """The `model` of a job without torch, which stays in round N while a site's data folder has a file `pause-N`."""
     files = (f"--from-file={each}" for each in (PROGRAM, PAUSING_PROGRAM))
     federation.hub.kubectl("create", "configmap", "pausing", "-n", RESEARCH, *files)
-    return {"script": {"configMap": "pausing", "entry": PAUSING_PROGRAM.name}}
+    yield {"script": {"configMap": "pausing", "entry": PAUSING_PROGRAM.name}}
+    federation.hub.kubectl("delete", "configmap", "pausing", "-n", RESEARCH)

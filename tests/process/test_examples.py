@@ -52,6 +52,7 @@ def header_commands(example: str) -> list[str]:
         ("spleen.yaml", "dice"),
     ],
 )
+@pytest.mark.extended
 def test_the_commands_in_an_examples_header_work(tmp_path, example, metric):
     *prepare, federate = header_commands(example)
     for command in prepare:
@@ -99,6 +100,7 @@ def change(script: str, number: int, *, undo: bool = False) -> str:
     return script
 
 
+@pytest.mark.extended
 def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_path):
     script = (ROOT / "examples/classification/train.py").read_text()
     (tmp_path / "train.py").write_text(change(script, 0, undo=True))
@@ -106,6 +108,7 @@ def test_the_documented_changes_turn_a_standalone_script_into_the_example(tmp_pa
     assert "epoch 10: accuracy" in run("python train.py data/north", tmp_path)
 
 
+@pytest.mark.extended
 def test_the_documented_changes_make_the_example_private_and_report_the_epsilon(tmp_path):
     script = (ROOT / "examples/classification/train.py").read_text()
     (tmp_path / "train.py").write_text(change(script, 1))
