@@ -266,7 +266,8 @@ class ProgramProcess:
                     self._watchdog.report(progress.stage, progress.fraction)
                     report(progress)
         except asyncio.CancelledError:
-            await self._stop_task()
+            # In a task that is being cancelled, asyncio.timeout of Python 3.11.2 raises no TimeoutError.
+            await asyncio.create_task(self._stop_task())
             raise
         self._watchdog.complete()
         found = message["submitted"]
