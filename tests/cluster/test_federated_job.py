@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 
 import pytest
 from hack.federation.commands import run_kubectl
@@ -90,18 +91,22 @@ def test_each_transition_has_one_event(running):
     path = f"/api/v1/namespaces/{federation.namespace}/events?fieldSelector=involvedObject.kind=FederatedJob"
 
     def reasons():
-        return [event["reason"] for event in federation.hub.request("GET", path)["items"]]
+        return Counter(event["reason"] for event in federation.hub.request("GET", path)["items"])
 
-    # The job starts again if its pod was shortly pending.
+    federation.wait_for_site(state="Training")
     federation.reconcile("brain")
-    federation.wait_for("brain", "Running", "True")
-    assert reasons().count("Starting") == 1 + reasons().count("VolumePending")
+    federation.wait_for("brain", "Running", "True", "Starting")
+    before = reasons()
+    # The job starts again after each wait for its volume or its site, whose number depends on who is faster.
+    waits = before.total() - before["Planned"] - before["Starting"]
+    assert before["Planned"] == 1
+    assert 1 <= before["Starting"] <= 1 + waits, before
     hub.kill()
     federation.start_hub()
     end_pod(federation.hub, the_pod(federation.hub, federation.namespace, "aggregator"), 0)
     federation.wait_for("brain", "Completed", "True")
-    assert reasons().count("Starting") == 1 + reasons().count("VolumePending")
-    assert reasons().count("Completed") == 1
+    added = reasons() - before
+    assert (added["Planned"], added["Starting"], added["Completed"]) == (0, 0, 1), added
 
 
 def test_a_completed_job_is_kept_until_its_time_to_live_is_over(running):

@@ -8,6 +8,7 @@ import csv
 import fcntl
 import os
 import shutil
+import tarfile
 import zipfile
 from pathlib import Path
 
@@ -215,8 +216,9 @@ def test_archives_import_once_they_are_unpacked_or_copied_again(run, source, out
     run(code=1)
     assert unreported(tmp_path, messages) == {}
 
+    has_filters = hasattr(tarfile, "data_filter")  # since Python 3.11.4
     for path in (tar, outer, source / "2/study.zip"):
-        shutil.unpack_archive(path, path.parent, **({"filter": "data"} if path is tar else {}))
+        shutil.unpack_archive(path, path.parent, **({"filter": "data"} if path is tar and has_filters else {}))
         path.unlink()
     shutil.make_archive(source / "3/study", "zip", tmp_path / "files/3")
     (tmp_path / "files/4").rename(tmp_path / "mounted")
