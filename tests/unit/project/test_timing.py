@@ -1,4 +1,4 @@
-"""The report of the slowest tests tells computing from waiting."""
+"""The report of the slowest tests counts the CPU time of child processes."""
 
 import os
 import subprocess
