@@ -1,0 +1,51 @@
+"""Find masks that were drawn on only some slices, and not interpolated between them."""
+
+from __future__ import annotations
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.boxes import bounding_box
+
+_FEWEST_GAPS = 2
+"""A single gap may lie between two lesions."""
+_LONGEST_RUN = 3
+"""Slices that are usually drawn between two gaps. Thicker pieces are objects of their own, such as vertebrae."""
+_LEAST_OVERLAP = 0.5
+"""Share of the smaller of two slices that the other must cover, if both show one structure."""
+_FEWEST_VOXELS = 4
+"""Specks in two slices may cover each other by chance."""
+
+
+def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
+    """Return the axis along which a mask has repeated empty slices between drawn ones.
+
+    A gap counts only if the structure goes on behind it, so separate lesions are not taken for skipped slices.
+
+    Args:
+        mask: (X, Y, Z). A 2D image has Z = 1, and no slices to skip.
+
+    Returns:
+        The axis with the most such gaps, or None.
+    """
+    box = bounding_box(mask) if min(mask.shape) > 1 else None
+    if box is None:
+        return None
+    gaps = [_count_gaps(np.moveaxis(mask[box], axis, 0)) for axis in range(3)]
+    return gaps.index(max(gaps)) if max(gaps) >= _FEWEST_GAPS else None
+
+
+def _count_gaps(slices: NDArray[np.bool_]) -> int:
+    """Count the gaps along the first axis that cut one structure; 0 unless most do, and the pieces are thin."""
+    drawn = np.flatnonzero(slices.any(axis=(1, 2)))
+    before_gaps = np.flatnonzero(np.diff(drawn) > 1)
+    runs = np.diff(before_gaps, prepend=-1, append=len(drawn) - 1)
+    if np.median(runs) > _LONGEST_RUN:
+        return 0
+    cuts = sum(_show_one_structure(slices[drawn[index]], slices[drawn[index + 1]]) for index in before_gaps)
+    return cuts if 2 * cuts > len(before_gaps) else 0
+
+
+def _show_one_structure(one: NDArray[np.bool_], other: NDArray[np.bool_]) -> bool:
+    smaller = min(int(one.sum()), int(other.sum()))
+    return int((one & other).sum()) >= max(_FEWEST_VOXELS, _LEAST_OVERLAP * smaller)
