@@ -186,6 +186,7 @@ def _write(folder: Folder, job: Object, state: State) -> Path:
         ending,
         observations(history.read_bytes()),
         model if model.exists() else None,
+        job["spec"].get("image"),
     )
     for received in (history, model):
         received.unlink(missing_ok=True)

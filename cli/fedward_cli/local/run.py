@@ -455,7 +455,7 @@ class _Run:
             self.view.say(f"the end of its log:\n{self.folder.tail(crash.name)}")
 
     def _write(self, ending: Ending) -> Result:
-        result = result_of(self.attempt, self.history, self.started_at, ending)
+        result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
         write_record(self.folder.out / RESULT, result)
         return result
 

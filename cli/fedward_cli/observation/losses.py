@@ -11,9 +11,9 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.loss import Loss, held_out_loss, loss_of_updates, training_loss
 
 
-def of_patients(plan: Plan, training_patients: int) -> PrivacyLoss | None:
+def of_patients(plan: Plan, training_patients: int, image: str | None = None) -> PrivacyLoss | None:
     """Return a training patient's loss; None without noise, or if it is only the claim of the researcher's code."""
-    return _record(training_loss(plan, training_patients)) if plan.model.is_built_in else None
+    return None if plan.model.runs_foreign_code(image) else _record(training_loss(plan, training_patients))
 
 
 def of_scores(plan: Plan) -> PrivacyLoss | None:

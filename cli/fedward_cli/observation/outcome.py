@@ -62,12 +62,14 @@ class Ending:
     parameters: int = 0
 
 
-def result_of(attempt: Attempt, history: History, started_at: datetime, ending: Ending) -> Result:
-    """Summarise a run so far."""
+def result_of(
+    attempt: Attempt, history: History, started_at: datetime, ending: Ending, image: str | None = None
+) -> Result:
+    """Summarise a run so far. `image` is the job's own trainer image, which its plan does not name."""
     plan, status, network = attempt.plan, history.status, attempt.plan.model.network
     model = status.best if status.HasField("best") else status.latest if status.HasField("latest") else None
     model_round = model.round if model else -1
-    sites = tuple(_site(name, plan, history, model_round, ending) for name in plan.sites)
+    sites = tuple(_site(name, plan, history, model_round, ending, image) for name in plan.sites)
     by_site = {site.name: site.metrics for site in sites}
     pooled_auc = pooled_aucs(history.records).get(model_round)
     noisy = pooled(each.noisy for each in history.summaries(model_round).values())
@@ -113,6 +115,7 @@ def result_of(attempt: Attempt, history: History, started_at: datetime, ending: 
             filters=tuple(each.name for each in plan.privacy.filters),
             patient_privacy=_patient_privacy(plan),
             score_loss=losses.of_scores(plan),
+            runs_foreign_code=plan.model.runs_foreign_code(image),
             quorum=plan.rounds.quorum,
             colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
             has_initial_weights=plan.model.initial is not None,
@@ -178,7 +181,7 @@ def _patient_privacy(plan: Plan) -> str:
     return f"{strength}, δ = {settings.delta:g}"
 
 
-def _site(name: str, plan: Plan, history: History, model_round: int, ending: Ending) -> SiteResult:
+def _site(name: str, plan: Plan, history: History, model_round: int, ending: Ending, image: str | None) -> SiteResult:
     status = next((each for each in history.status.sites if each.name == name), pb.SiteStatus(name=name))
     records = [record for record in history.records if record.site == name]
     releases = [record.release for record in records if record.release is not None]
@@ -203,7 +206,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         delta=max((release.delta for release in releases), default=0.0),
         meaningful=bool(releases) and releases[-1].meaningful,
         # The number of patients costs seconds of accounting, so it waits for the end.
-        patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0),
+        patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0, image),
         update_loss=losses.of_updates(releases),
     )
 
@@ -247,6 +250,7 @@ def write_ended_job(
     ending: Ending,
     observations: Iterable[pb.Observation],
     model: Path | None,
+    image: str | None = None,
 ) -> Path:
     """Fill the folder of a job that has ended in a cluster like that of a local run, and return its report.
 
@@ -257,6 +261,7 @@ def write_ended_job(
         ending: its failure is used where the job's history names none.
         observations: the job's history, the status first.
         model: the delivered model, which is copied.
+        image: the job's own trainer image, if it names one.
 
     Raises:
         InputError: the plan is damaged.
@@ -277,6 +282,6 @@ def write_ended_job(
     parameters = deliver(folder, plan, status, model) if model else 0
     ending = replace(ending, failure=failure, parameters=parameters)
     started_at = started_at or ending.finished_at or datetime.now(UTC)
-    result = result_of(Attempt(plan, attempt), history, started_at, ending)
+    result = result_of(Attempt(plan, attempt), history, started_at, ending, image)
     write_record(folder.out / RESULT, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)

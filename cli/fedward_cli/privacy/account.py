@@ -102,7 +102,7 @@ def account_of(
         allowance=allowance,
         privacy=policy.privacy if policy else Privacy(),
         share=dataset.share if dataset else None,
-        is_foreign=not plan.model.is_built_in or image is not None,
+        is_foreign=plan.model.runs_foreign_code(image),
         whole_site=whole_site,
         training=training,
         held_out=held_out_loss(plan),

@@ -91,7 +91,9 @@ class Network(Record):
     patient_privacy: str = ""
     """Differential privacy of each patient that the built-in program was asked for."""
     score_loss: PrivacyLoss | None = None
-    """Of a validation or test patient; None if the scores have no noise."""
+    """Of a validation or test patient; None if the scores have no noise. With foreign code, it is only a claim."""
+    runs_foreign_code: bool = False
+    """Whether the job has a script, a bundle or an image of its own. Results of version 0.4 do not record it."""
     quorum: Count = 0
     """The fewest sites in a round's sum; 0 if it is not known."""
     colluding_sites: Count = 0

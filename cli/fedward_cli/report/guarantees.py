@@ -34,14 +34,20 @@ def notes(result: Result) -> Iterator[str]:
         sites = sum(not site.is_external for site in result.sites)
         summed = f"a sum of {summed_sites(network.quorum, sites)}" if network.quorum else "their sum"
         yield f"The updates were masked: the hub could read only {summed}, which is no guarantee for a patient."
-    if network.patient_privacy:
+    if network.runs_foreign_code:
+        yield (
+            "The job has its own code or image. A hospital cannot check that such code limits the part of each "
+            "patient, so no ε for a single patient is guaranteed."
+        )
+    elif network.patient_privacy:
         colluding = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
         yield f"A training patient's ε is that of this job's planned rounds{colluding}."
     if network.has_initial_weights:
         yield "The job started from supplied weights. No ε here covers what they had learnt, also of these patients."
     yield "Without differential privacy, updates and weights can reveal who trained, and more."
     scores = _loss(network.score_loss) if network.score_loss else None
-    if scores and scores.is_meaningful:
+    is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
+    if scores and scores.is_meaningful and not is_foreign:
         yield (
             f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)}). "
             "No ε covers the counts of cases, or settings that follow from the sites' statistics."
@@ -51,6 +57,8 @@ def notes(result: Result) -> Iterator[str]:
 
 
 def _patient_loss(site: SiteResult, network: Network) -> Loss | None:
+    if network.runs_foreign_code:
+        return None
     if site.patient_loss:
         return _loss(site.patient_loss)
     settings = _SETTINGS.fullmatch(network.patient_privacy)

@@ -53,7 +53,8 @@ def collect(volume: Path, plan_file: Path, status: dict[str, str], folder: Folde
     Args:
         volume: the aggregator's journal and models, read-only.
         plan_file: the job's plan.
-        status: `state`, `attempt`, `startTime`, `completionTime`, `reason`, `message` and `tracking` of the job.
+        status: `state`, `attempt`, `startTime`, `completionTime`, `reason`, `message` and `tracking` of the job,
+            and its `image` if it has its own.
         folder: takes the result, as of a local run.
     """
     plan = Plan.parse(plan_file.read_bytes())
@@ -67,13 +68,14 @@ def collect(volume: Path, plan_file: Path, status: dict[str, str], folder: Folde
         failure = Problem(reason=status.get("reason") or "Unknown", detail=status.get("message") or "")
         ending = Ending("Failed", finished, failure)
     attempt = max(1, int(status["attempt"]))
+    image = status.get("image")
     try:
         with reading(volume, plan) as left:
-            write_ended_job(folder, attempt, started, ending, left.history, left.model)
+            write_ended_job(folder, attempt, started, ending, left.history, left.model, image)
     except FileNotFoundError:
         if ending.state == "Completed":
             raise
-        write_ended_job(folder, attempt, started, ending, (), None)  # it failed before its first round
+        write_ended_job(folder, attempt, started, ending, (), None, image)  # it failed before its first round
 
 
 def _time(text: str | None) -> datetime | None:

@@ -35,7 +35,7 @@ class _Annotation(BaseModel):
 
 def write_losses(plan: Plan, image: str | None) -> str:
     """Return the annotation for a plan; `image` is the researcher's, if the job names one."""
-    is_foreign = not plan.model.is_built_in or image is not None
+    is_foreign = plan.model.runs_foreign_code(image)
     return _Annotation(losses=tuple(_losses(plan, is_foreign=is_foreign))).model_dump_json()
 
 

@@ -40,6 +40,8 @@ def tracker_job(owner: Owner, spec: FederatedJobSpec, ended: Manifest, settings:
     head = child_manifest(kinds.JOB, owner, naming.tracker(owner.name))
     labels = pod_labels(owner, TRACKER, ended["attempt"])
     head["metadata"]["labels"] |= labels
+    if spec.image is not None:
+        ended = ended | {"image": spec.image}
     status = json.dumps(ended | {"tracking": spec.tracking.model_dump(by_alias=True, exclude_none=True)})
     run, tmp = mount("run", "/run/job"), mount("tmp", TMP)
     # Only this container sees the volume, which holds the updates of single sites; it has no credentials.

@@ -144,6 +144,14 @@ class Model(Frozen):
         """Whether a built-in task trains it."""
         return self.built_in_task is not None
 
+    def runs_foreign_code(self, image: str | None) -> bool:
+        """Return whether the researcher's code reads the data, so that an ε for each patient is only its claim.
+
+        Args:
+            image: the job's own trainer image, if it names one. Such an image can replace a built-in task.
+        """
+        return not self.is_built_in or image is not None
+
     @property
     def program_module(self) -> str:
         """The module that trains a model without a script."""

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 import yaml
-from tests.unit.cli.test_review import JOB, NOISE, subject
+from tests.unit.cli.test_review import JOB, NOISE, script, subject
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, site_job
 
 from fedward_cli.cluster.gateway import Spent
@@ -223,8 +223,8 @@ def test_a_researcher_reads_the_same_as_the_hospital(tmp_path, plan, warning):
     assert any(warning in each for each in warnings)
 
 
-def card_of(folder, plan):
-    result = result_of(Attempt(plan, 1), History(folder), datetime.now(UTC), Ending("Failed"))
+def card_of(folder, plan, image=None):
+    result = result_of(Attempt(plan, 1), History(folder), datetime.now(UTC), Ending("Failed"), image)
     sites = tuple(site.model_copy(update={"nbytes_up": 1}) for site in result.sites)
     write_record(folder / RESULT, result.model_copy(update={"sites": sites}))
     write_report(folder)
@@ -238,6 +238,21 @@ def test_the_model_card_says_what_its_epsilon_leaves_out(tmp_path):
     assert "No ε here covers what they had learnt" in card
     assert "a sum of as few as 3 of the 5 sites" in card
     assert "No ε covers the scores" in card
+
+
+@pytest.mark.parametrize(
+    ("code", "image", "is_guaranteed"),
+    [
+        ({}, None, True),
+        ({}, f"registry.example/own@sha256:{'a' * 64}", False),
+        ({"model": script()}, None, False),
+    ],
+)
+def test_the_model_card_states_an_epsilon_only_if_the_review_does(tmp_path, code, image, is_guaranteed):
+    plan = head({"targetEpsilon": 8}, evaluation={"noise": {"epsilon": 4}}).model_copy(update=code)
+    card = card_of(tmp_path, plan, image)
+    assert ("foreign code" not in review(subject(plan, image=image)).guarantee) == is_guaranteed
+    assert ("ε = 8" in card, "ε = 4" in card) == (is_guaranteed, is_guaranteed)
 
 
 def test_the_model_card_calls_no_large_delta_a_guarantee(tmp_path):
