@@ -30,6 +30,11 @@ class EarlierModel:
     thresholds: Mapping[str, float] | None = None
     has_local_layers: bool = False
 
+    @property
+    def training_sites(self) -> tuple[str, ...]:
+        """The sites known to have trained the weights. A bundle names none, nor does a job that only scored."""
+        return tuple(self.plan.training_sites) if self.plan.rounds.count else ()
+
     def threshold_of(self, position: int) -> float | None:
         """Return the probability from which a target's second class is predicted; None if unknown, or it has more."""
         target = (self.plan.data.targets or ())[position]

@@ -15,7 +15,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.earlier_bundles import read_earlier_bundle
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
-from fedward_cli.records import parse
+from fedward_cli.records import Record, parse
 from fedward_imaging.training.description import DESCRIPTION, Description
 from fedward_protocol.kept_models import MODEL, RECEIPT
 from fedward_protocol.plan import Plan
@@ -44,6 +44,10 @@ class TrainedModel:
 
 class _Versioned(BaseModel):
     version: int = 1
+
+
+class _Attempt(Record):
+    data: dict[str, Path] | None = None
 
 
 def open_model(path: Path) -> TrainedModel:
@@ -81,6 +85,30 @@ def earlier_model(weights: Path) -> EarlierModel | None:
         return _described(weights)
     except InputError:
         return None
+
+
+def data_folders_of(run: Folder) -> dict[str, Path]:
+    """Return each site's data folder in a local run; none for a job on a cluster.
+
+    Raises:
+        InputError: the run's record of them is damaged.
+    """
+    if not os.access(run.attempt, os.R_OK):
+        return {}
+    return parse(_Attempt, run.attempt.read_bytes(), str(run.attempt)).data or {}
+
+
+def sites_that_trained(weights: Path) -> dict[str, Path | None]:
+    """Return the sites that are known to have trained some weights, each with its data folder if the run was local."""
+    if weights.match(_WEIGHTS):
+        bundle = weights.absolute().parent.parent
+        if _delivered(run := Folder(bundle.parent), bundle):
+            weights = run.model
+    earlier = earlier_model(weights)
+    if earlier is None:
+        return {}
+    folders = data_folders_of(Folder(weights.parent))
+    return {site: folders.get(site) for site in earlier.training_sites}
 
 
 def _described(weights: Path) -> EarlierModel | None:

@@ -29,6 +29,7 @@ from fedward_operator.hub.earlier_classes import with_classes_of
 from fedward_operator.hub.planning import (
     UnresolvableError,
     capabilities_of,
+    check_external_sites,
     code_of,
     configured,
     given_fields,
@@ -274,6 +275,7 @@ def _inheriting(loaded: JobFile) -> JobFile:
 
     An automatic job gets only the targets, by which its data are read. The rest depends on these data.
     """
+    _check_external_sites(loaded)
     if loaded.weights is None or loaded.job.spec.built_in_task is None:
         return loaded
     from fedward_cli.folders.trained_model import earlier_model
@@ -290,6 +292,25 @@ def _inheriting(loaded: JobFile) -> JobFile:
         raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings)) from error
     inheriting = loaded.with_spec(given_fields(job.spec))
     return replace(inheriting, earlier=earlier, inherited=inherited_fields(choices), as_in_0_3=with_classes)
+
+
+def _check_external_sites(loaded: JobFile) -> None:
+    """Refuse an external site that has the name or the data folder of one that trained `model.initial`."""
+    external = loaded.job.spec.evaluation.external_sites
+    if loaded.weights is None or not external:
+        return
+    from fedward_cli.folders.trained_model import sites_that_trained
+
+    earlier = sites_that_trained(loaded.weights)
+    trained_by = set(earlier)
+    for site in external:
+        with suppress(InputError):  # a job for a cluster has no folders
+            if loaded.data_folder(site) in earlier.values():
+                trained_by.add(site)
+    try:
+        check_external_sites(loaded.job.spec, trained_by)
+    except UnresolvableError as error:
+        raise InputError(*(f"{loaded.path}: {finding}" for finding in error.findings)) from error
 
 
 def _documents(

@@ -9,8 +9,8 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.earlier_bundles import with_label_names
 from fedward_cli.folders.label_values import read_label_values
-from fedward_cli.folders.trained_model import TrainedModel
-from fedward_cli.records import LABELS, Record, parse
+from fedward_cli.folders.trained_model import TrainedModel, data_folders_of
+from fedward_cli.records import LABELS
 from fedward_imaging.datasets.discovery.layouts import find_cases, region_names
 from fedward_imaging.segmentation.prediction.label_values import values_in
 from fedward_protocol.datasets.label_values import outermost_first
@@ -36,10 +36,6 @@ class Labels:
     values: tuple[LabelValue, ...]
     source: str
     warnings: tuple[str, ...] = ()
-
-
-class _Attempt(Record):
-    data: dict[str, Path] | None = None
 
 
 def choose_labels(model: TrainedModel, given: Sequence[str], dataset: Path | None) -> Labels:
@@ -111,11 +107,10 @@ def _from_dataset(model: TrainedModel, dataset: Path, layout: str) -> Labels:
 
 
 def _from_training_data(model: TrainedModel) -> Labels | None:
-    if model.run is None or not model.run.attempt.exists():
+    if model.run is None:
         return None
-    attempt = parse(_Attempt, model.run.attempt.read_bytes(), str(model.run.attempt))
     found = []
-    for dataset in (attempt.data or {}).values():
+    for dataset in data_folders_of(model.run).values():
         try:
             found.append(_from_dataset(model, dataset, model.plan.data.format))
         except RefusedError:

@@ -135,6 +135,9 @@ def meaning(split: Split, result: Result) -> str:
     """Return what a split's cases are."""
     if split == "test":
         return "patients of the training sites, used neither to train nor to select the model"
+    if split == "external" and result.network and result.network.has_initial_weights:
+        # Weights can come without their history, or from a chain of jobs.
+        return "sites that did not train in this job; external only if they did not train the supplied weights either"
     if split == "external":
         return "sites that took no part in training"
     if not result.rounds_planned:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.classes import class_name
@@ -23,6 +23,14 @@ def site_conflicts(spec: FederatedJobSpec, sites: Sequence[str]) -> Iterator[Con
         yield _EXTERNAL, f"names {', '.join(strangers)}; select each external site in spec.sites too"
     elif external and external == set(sites):
         yield _EXTERNAL, "leaves no site that trains; to score an existing model only, set rounds.count to 0 instead"
+
+
+def initial_model_conflicts(spec: FederatedJobSpec, trained_by: Collection[str]) -> Iterator[Conflict]:
+    """Check the external sites against those that trained the weights of `model.initial`."""
+    for site in spec.evaluation.external_sites or ():
+        if site in trained_by:
+            remedy = "make it an ordinary site, which scores only its held-out patients"
+            yield _EXTERNAL, f"the patients of {site} trained model.initial, so it is not external; {remedy}"
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from difflib import get_close_matches
 from typing import Any
@@ -115,6 +115,7 @@ def configured(
     Raises:
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
     """
+    check_external_sites(job.spec, earlier.training_sites if earlier else ())
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
     job, inherited = _inheriting(job, earlier, statistics, capabilities)
@@ -144,6 +145,16 @@ def configured(
         findings = (FieldError(("spec", *each["loc"]), f"{each['msg']}; {remedy}") for each in error.errors())
         raise UnresolvableError(*findings) from error
     return job.model_copy(update={"spec": spec}), (*inherited.choices, *made.choices)
+
+
+def check_external_sites(spec: FederatedJobSpec, trained_by: Collection[str]) -> None:
+    """Refuse to present a site as external if it is among those that trained `model.initial`.
+
+    Raises:
+        UnresolvableError: with each such site.
+    """
+    if findings := [FieldError(*each) for each in evaluation_rules.initial_model_conflicts(spec, trained_by)]:
+        raise UnresolvableError(*findings)
 
 
 def capabilities_of(spec: FederatedJobSpec, versions: Iterable[str] = ()) -> Capabilities:

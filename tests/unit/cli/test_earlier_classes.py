@@ -1,5 +1,7 @@
 """A classifier that starts from another one reads its outputs as that one did."""
 
+import json
+
 import numpy as np
 import pytest
 import yaml
@@ -103,3 +105,27 @@ def test_a_run_that_inherited_only_the_classes_is_resumed_and_gets_a_warning(wei
 @pytest.mark.parametrize(("setting", "warnings"), [("seed=0", 0), ("seed=3", 1), ("data.testFraction=0.2", 1)])
 def test_another_split_than_that_of_the_earlier_run_gets_a_warning(weights, setting, warnings):
     assert sum("may have trained it" in each for each in explicit_job(weights, setting).cautions()) == warnings
+
+
+@pytest.mark.parametrize("weights", ["run"], indirect=True)
+@pytest.mark.parametrize("file", ["model.safetensors", f"bundle/{WEIGHTS}"])
+@pytest.mark.parametrize("program", [None, "train.py"])
+def test_a_site_that_trained_the_earlier_model_is_not_external_under_any_name(weights, file, program):
+    out = weights.parent
+    files = dict.fromkeys([file, "trained/scan", "other/scan", "new/scan"], "")
+    attempt = json.dumps({"data": {"north": str(out / "trained")}})
+    write_files(out, files | {"run/attempt.json": attempt, "code/train.py": "fedward.connect()"})
+
+    def external_sites(site, folder):
+        request = Request(
+            program and out / "code" / program,
+            [f"west={out / 'other'}"],
+            external_sites=[f"{site}={out / folder}"],
+            overrides=[f"model.initial.file={out / file}", "rounds.count=0"],
+        )
+        return request.job().job.spec.evaluation.external_sites
+
+    assert external_sites("east", "new") == ("east",)
+    for site, folder in [("north", "new"), ("east", "trained")]:
+        with pytest.raises(InputError, match=f"{site} trained model.initial"):
+            external_sites(site, folder)

@@ -188,3 +188,8 @@ def test_a_site_of_0_3_may_score_a_model_with_deep_supervision_but_not_train_it(
         assert plan.model.network.args["deep_supervision"]
     with pytest.raises(UnresolvableError, match="upgrade older sites"):
         planned(VOLUMES, earlier, model, ["0.4.0", "0.3.0"], rounds={"count": 20})
+
+
+def test_the_hub_refuses_an_external_site_that_trained_the_earlier_model():
+    with pytest.raises(UnresolvableError, match="externalSites: the patients of north trained"):
+        planned(VOLUMES, trained(VOLUMES), rounds=SCORES, evaluation={"externalSites": ["north"]})
