@@ -20,6 +20,7 @@ from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.pairs import PAIRS_FORMAT
+from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_imaging.io.reading import companions
@@ -72,9 +73,9 @@ def read_source(root: Path, folder: Folder, layout: str, classes: Classes | None
         for key in ("channel_names", "modality", "labels"):
             meaning.pop(key, None)
         if layout != "auto" or description.labels or folder.labels != RELEASES[folder.format]:
-            meaning["labels"] = _labels(folder)
+            meaning["labels"] = declaration_of(folder)
     elif folder.format in ("masks", PAIRS_FORMAT):
-        meaning["labels"] = meaning["labels"] if description.background else _labels(folder)
+        meaning["labels"] = meaning["labels"] if description.background else declaration_of(folder)
         if not description.channels and folder.channels != COLOURS:
             meaning["channel_names"] = dict(enumerate(folder.channels))
     elif folder.targets and not description.channels:
@@ -112,14 +113,8 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
 
 
 def _files(case: Case) -> list[Path]:
-    return [each for path in case.files if os.access(path, os.R_OK) for each in (path, *companions(path))]
-
-
-def _labels(folder: Folder) -> dict[str, int | list[int]]:
-    labels: dict[str, int | list[int]] = {"background": 0}
-    for name, values in folder.labels.items():
-        labels[name] = min(values) if len(values) == 1 else sorted(values)
-    return labels
+    paths = (*case.files, *case.legend_files)
+    return [each for path in paths if os.access(path, os.R_OK) for each in (path, *companions(path))]
 
 
 def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:

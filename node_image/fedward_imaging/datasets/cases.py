@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Generic, NamedTuple, TypeVar
 
 from fedward_imaging.datasets.tables.table import Table
 from fedward_protocol.datasets.notices import NoticeCode
@@ -41,6 +41,35 @@ class Unused(StrEnum):
     OTHER = "of another kind"
 
 
+class Legend(NamedTuple):
+    """How the content of a label map becomes the values of the data set's labels. By default it holds these values.
+
+    Attributes:
+        colours: pairs of a colour, as 0xRRGGBB, and its value.
+        numbers: pairs of a stored number and its value.
+        joins_objects: everything but 0 has the value 1.
+        source: the annotation tool's file that names the colours or numbers.
+    """
+
+    colours: tuple[tuple[int, int], ...] = ()
+    numbers: tuple[tuple[int, int], ...] = ()
+    joins_objects: bool = False
+    source: Path | None = None
+
+
+class Strays(NamedTuple):
+    """The pixels of a case's masks that had the value of no label, and are read like those around them.
+
+    Attributes:
+        shades: their commonest values or colours, as dataset.json would give them.
+        numbers: those of their values that could be a label's number, unlike the greys of a soft edge.
+    """
+
+    pixels: int = 0
+    shades: Sequence[str] = ()
+    numbers: Sequence[int] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Volume:
     """An image: a file, or one channel of a file with several.
@@ -56,6 +85,7 @@ class Volume:
     channels: int | None = field(default=None, compare=False)
     further: tuple[Path, ...] = ()
     background: int = 0
+    legend: Legend = field(default_factory=Legend)
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +122,11 @@ class Case:
     def image_files(self) -> tuple[Path, ...]:
         """Each file of its channels once. They identify a case whether or not it is read with its labels."""
         return tuple(dict.fromkeys(volume.path for volume in self.images.values()))
+
+    @property
+    def legend_files(self) -> tuple[Path, ...]:
+        """The annotation tool's file that names the values of its label map, if there is one."""
+        return (self.label.legend.source,) if self.label and self.label.legend.source else ()
 
     @property
     def files(self) -> tuple[Path, ...]:
@@ -219,6 +254,7 @@ class Checked(Generic[T]):
     label_digest: str | None = None
     copy_of: str | None = None
     is_flat: bool = False
+    strays: Strays = field(default_factory=Strays)
 
     @property
     def is_usable(self) -> bool:

@@ -11,6 +11,7 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.json_files import read_json
+from fedward_imaging.datasets.legend.declared import read_declared
 from fedward_imaging.datasets.names import distinct_channels, normal_name
 from fedward_imaging.io.formats import ENDINGS
 from fedward_protocol.datasets.classes import class_name
@@ -118,7 +119,7 @@ def read_description(path: Path) -> Description:
     if missing not in ("empty", "unusable"):
         raise invalid('must give "missingMasks" as "empty" or "unusable"')
     fold = document.get("validationFold")
-    labels, background = _labels(document.get("labels", {}))
+    labels, background = _labels(read_declared(document.get("labels", {}))[0])
     return Description(
         folder=path.parent,
         document=document,

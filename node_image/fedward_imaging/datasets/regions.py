@@ -69,6 +69,11 @@ def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
     return tuple(any(name in folder.undrawn for name in names) for names in regions)
 
 
+def used_labels(labels: Labels, data: Data) -> set[str]:
+    """Return the labels that are part of any of the job's regions."""
+    return {name for names in _region_labels(labels, data, may_list=False) for name in names}
+
+
 def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]]:
     """Return each region's labels in the data set's spelling."""
     spellings = defaultdict(list)

@@ -49,6 +49,7 @@ class ImageFile:
         is_raster: the format has no position in space, such as PNG or TIFF.
         is_colour: the channels are red, green and blue.
         exif_orientation: the EXIF orientation that was applied; 1 is none.
+        has_palette: the file stores indices into a table of colours.
     """
 
     values: NDArray[Any]
@@ -59,6 +60,7 @@ class ImageFile:
     is_raster: bool = False
     is_colour: bool = False
     exif_orientation: int = 1
+    has_palette: bool = False
 
     @property
     def affine(self) -> Affine:

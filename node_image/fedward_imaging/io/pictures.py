@@ -10,11 +10,17 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import ExifTags, Image, ImageOps
 
+from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.grids import Grid
 from fedward_imaging.io.image_file import ImageFile, border_of, unreadable, with_four_axes
 from fedward_imaging.io.itk import read_itk
+from fedward_protocol.reasons import Reason, RefusedError
 
 _FORMATS = ("PNG", "JPEG", "TIFF", "BMP", "GIF")
+
+
+class PaletteError(RefusedError):
+    """The indices of a label map's palette are no labels; only its colours can be."""
 
 
 def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
@@ -24,6 +30,7 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
         # A camera's further frames (MPO) are previews.
         if picture.format in ("PNG", "GIF") and getattr(picture, "n_frames", 1) > 1:
             raise unreadable("a picture is an animation; save each frame as a file")
+        has_palette = picture.mode == "P"
         orientation = picture.getexif().get(ExifTags.Base.Orientation) or 1
         if picture.format == "PNG" and _has_deep_colour(path):
             if orientation != 1:
@@ -34,13 +41,31 @@ def read_picture(path: Path, labels: Set[int] | None) -> ImageFile:
             values = with_four_axes(_pixels(picture, labels).swapaxes(0, 1), 2)
     values = without_alpha(values, is_label=labels is not None)
     grid = Grid(values.shape[:3], np.eye(4), is_picture=True)
-    return ImageFile(values, grid, is_raster=True, is_colour=values.shape[3] == 3, exif_orientation=orientation)
+    return ImageFile(
+        values,
+        grid,
+        is_raster=True,
+        is_colour=values.shape[3] == 3,
+        exif_orientation=orientation,
+        has_palette=has_palette,
+    )
 
 
 def read_picture_grid(path: Path) -> Grid:
     """Read only the header."""
     with path.open("rb") as stream, _open(stream) as picture:
         return Grid((*picture.size, 1), np.eye(4), is_picture=True)
+
+
+def may_have_colours(path: Path) -> bool:
+    """Return whether a file is a picture with colour channels or a palette, by its header."""
+    if ending_of(path.name) not in PICTURES or not path.is_file():
+        return False
+    try:
+        with path.open("rb") as stream, _open(stream) as picture:
+            return Image.getmodebase(picture.mode) != "L"
+    except Exception:  # noqa: BLE001 - a damaged file makes its reader raise anything
+        return False
 
 
 def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
@@ -50,6 +75,8 @@ def without_alpha(values: NDArray[Any], *, is_label: bool) -> NDArray[Any]:
     colours = values[..., :-1]
     is_visible = values[..., -1] > 0
     if is_label and not is_visible.all() and not np.array_equal(is_visible, colours.any(axis=3)):
+        if (colours == colours[0, 0, 0]).all():
+            return values[..., -1:]
         raise unreadable("a label map is drawn with transparency; save it as a grey picture with background 0")
     return colours
 
@@ -75,7 +102,7 @@ def _with_black_as_background(indices: NDArray[Any], colours: NDArray[Any]) -> N
         return indices
     if len(np.unique(indices)) > 2:
         detail = "a label map's palette gives its black background another index than 0"
-        raise unreadable(f"{detail}; save it with one grey value for each label")
+        raise PaletteError(Reason.CASE_UNREADABLE, f'{detail}; give the "labels" in dataset.json as colours')
     return np.asarray(~is_black, np.uint8)
 
 

@@ -20,6 +20,8 @@ from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
 from fedward_imaging.datasets.dataset import Scan, Split, load_checked, region_codes, undrawn_regions
 from fedward_imaging.datasets.discovery.layouts import Folder, find_cases, region_names
+from fedward_imaging.datasets.regions import used_labels
+from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.cache import Arrays
@@ -79,7 +81,8 @@ def load_cases(
 
 def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
     """Return the part of each voxel (X, Y, Z), and the table (parts, regions) of 0, `INSIDE` or `UNKNOWN`."""
-    codes, parts = region_codes(scan.legend, plan.data)
+    legend = without_contacts(scan, used_labels(scan.legend, plan.data)) if is_softmax(plan) else scan.legend
+    codes, parts = region_codes(legend, plan.data)
     parts = np.where(undrawn_regions(folder, plan.data), UNKNOWN, parts).astype(np.uint8)
     codes = codes.astype(np.uint8 if len(parts) <= 256 else np.int32)
     truth = np.empty(scan.labels.shape, codes.dtype)

@@ -12,6 +12,7 @@ from scipy import ndimage
 
 from fedward_imaging.components import components
 from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
+from fedward_imaging.datasets.voxels.contacts import have_overlap
 from fedward_imaging.survey.resolution import kept_dice
 
 _SAMPLE = 200_000
@@ -82,7 +83,7 @@ class Measurement:
     Attributes:
         extent: of the box around the non-zero voxels.
         nonzero_fraction: share of the scan in that box.
-        overlapping: whether a voxel has several labels.
+        overlapping: whether labels share more voxels than organs that touch.
         voxels: of each label (labels).
         centres: mean position of each label (labels, 3).
         spreads: standard deviation of its position (labels, 3).
@@ -122,7 +123,7 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         extent=tuple((box * spacing)[:dimensions].tolist()),
         nonzero_fraction=float(box.prod() / scan.labels.size),
         channels=tuple(_channel(values, foreground, quantiles) for values in scan.image),
-        overlapping=bool(moments[:, 0, 0].sum() > np.count_nonzero(mask_of(scan, labels))),
+        overlapping=have_overlap(scan, labels),
         voxels=moments[:, 0, 0].astype(np.float32),
         centres=(centres * spacing).astype(np.float32),
         spreads=(np.sqrt(variances) * spacing).astype(np.float32),

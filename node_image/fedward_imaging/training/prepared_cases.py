@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Generic, cast
 
 from fedward_autoconfig.footprint import TRAINER_BYTES, Footprint, ScanSize, checking_bytes
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of
@@ -178,6 +178,7 @@ def _facts(checked: Checked[Any]) -> dict[str, Any]:
         "image": checked.image_digest,
         "label": checked.label_digest,
         "isFlat": checked.is_flat,
+        "strays": checked.strays,
     }
 
 
@@ -190,4 +191,5 @@ def _recalled(case: Case, facts: dict[str, Any], kept: T) -> Checked[T]:
         image_digest=facts["image"],
         label_digest=facts["label"],
         is_flat=facts["isFlat"],
+        strays=Strays(*facts["strays"]),
     )

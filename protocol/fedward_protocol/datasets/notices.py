@@ -26,6 +26,8 @@ class NoticeCode(StrEnum):
     CLASS_NOT_IN_JOB = "ClassNotInJob"
     CELLS_UNCLEAR = "CellsUnclear"
     CHANNELS_ASSUMED = "ChannelsAssumed"
+    STRAY_PIXELS = "StrayPixels"
+    PALETTES_DIFFER = "PalettesDiffer"
 
     # Found in the opt-outs. An inspection reports them apart from the warnings that can be shared.
     OPT_OUT_UNKNOWN = "OptOutUnknown"

@@ -102,6 +102,7 @@ def account_of(folder: Folder, data: Data) -> Account:
     uses |= dict.fromkeys(_files_of(folder.test_cases), Unused.TEST)
     uses |= dict.fromkeys(_files_of(filter(folder.is_unclassified, folder.cases)), Unused.NO_CLASS)
     uses |= _uses_of([case for case in folder.cases if not folder.is_unclassified(case)])
+    uses |= {path: Role.DECLARATION for case in folder.cases for path in case.legend_files}
     uses |= {table.path: Role.TABLE for table in folder.tables}
     places = {root, folder.description.parent if folder.description else root}
     for path in files:

@@ -49,14 +49,15 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         RefusedError: DATASET_EMPTY, DATASET_UNREADABLE, DATASET_FORMAT_UNKNOWN with what was found instead, or
             MALFORMED for a split that cannot be followed.
     """
+    from fedward_imaging.datasets.legend.resolve import with_legend  # layouts are imported without image libraries
+
     files, unopened = walk(root)
     # Converted data sets below a BraTS release do not describe it.
     description = find_description(root, [path for path in files if wanted not in RELEASES or path.parent == root])
     folder = _detect_with_pairs(root, description, files, wanted)
     if folder is None or not folder.cases:
         raise _nothing_found(root, files, wanted)
-    if description.background and folder.labels == description.labels:
-        folder = replace(folder, cases=tuple(_with_background(case, description.background) for case in folder.cases))
+    folder = with_legend(folder, description, files)
     class_order = description.class_order if folder.labels == description.labels else ()
     folder = replace(
         folder,
@@ -107,10 +108,6 @@ def _detect_with_pairs(root: Path, description: Description, files: list[Path], 
     if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
         return folder
     return find_pairs(root, description, files) or folder
-
-
-def _with_background(case: Case, background: int) -> Case:
-    return replace(case, label=replace(case.label, background=background)) if case.label else case
 
 
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:

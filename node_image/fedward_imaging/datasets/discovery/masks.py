@@ -12,6 +12,7 @@ from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Volume, notice_
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.files import distinct_images, names_by_path
+from fedward_imaging.datasets.legend.declared import numbered
 from fedward_imaging.datasets.names import is_ct, stem_of
 from fedward_imaging.io.formats import NRRD, PICTURES, SEGMENTS, TIFF, ending_of
 from fedward_protocol.datasets.channels import channel_name
@@ -211,13 +212,10 @@ def _with_named_labels(folder: Folder, description: Description) -> Folder:
     if labelled > 2 and not description.missing_is_empty:
         # As a label, one stray file would make all other cases unusable.
         drawn = [(case, name) for case, name in drawn if not _is_stray(case, name, holders[label_name(name)])]
-    spellings: dict[str, str] = {}
-    for name, _ in Counter([*(name for _, name in drawn), *description.undrawn]).most_common():
-        spellings.setdefault(label_name(name), IGNORE if label_name(name) == IGNORE else name)
-    spellings.pop("background", None)
-    labels = {name: frozenset({value}) for value, name in enumerate(sorted(spellings.values(), key=str.lower), 1)}
+    counts = Counter([*(name for _, name in drawn), *description.undrawn])
+    labels = numbered(name for name, _ in counts.most_common())
     declared = set(map(label_name, description.undrawn))
-    named_by = {name: frozenset(holders[key]) for key, name in spellings.items() if key not in declared}
+    named_by = {name: frozenset(holders[label_name(name)]) for name in labels if label_name(name) not in declared}
     return replace(folder, labels=labels, named_by=named_by)
 
 

@@ -40,16 +40,12 @@ from fedward_imaging.datasets.tables.table_reading import read_rows
 from fedward_imaging.datasets.tables.table_search import are_sides, find_tables, table_side
 from fedward_imaging.datasets.words import folders_of, mentions, path_words, words_of
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 PAIRS_FORMAT = "pairs"
-FOREGROUND = "foreground"
-"""The label of masks with one value, unless dataset.json names it."""
 
-_SAMPLE = 64
 _FEW_PAIRS = 3
 _NO_MASK = (Reason.LABEL_MISSING, "a scan has no mask; add one that is named like the others, or remove the scan")
 
@@ -89,8 +85,8 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
     cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
     tests = [scan for scan in others if folder_side(folders_of(root, scan.files[0])) == TEST]
-    labels, notices = _labels(cases, description)
-    notices += _unused_notices(root, others, tests, [path for path in masks if path not in pairing.partners])
+    labels = _labels(description)
+    notices = _unused_notices(root, others, tests, [path for path in masks if path not in pairing.partners])
     folder = Folder(PAIRS_FORMAT, tuple(cases), pairing.channels, labels, root=root, notices=notices)
     folder = replace(folder, unused={path: Unused.TEST for scan in tests for path in scan.files})
     if level := patient_level(root, folder.cases):
@@ -237,29 +233,10 @@ def _case(root: Path, scan: Case, masks: Sequence[Path], description: Descriptio
     return replace(scan, masks={label: volume(paths) for label, paths in by_label.items() if paths})
 
 
-def _labels(cases: Sequence[Case], description: Description) -> tuple[Labels, tuple[Notice, ...]]:
-    """Return the declared labels, or else name the values of some masks. Any other value makes its case unusable."""
-    if description.labels:
-        return description.labels, ()
-    if any(description.mask_names):
-        names = [IGNORE if label_name(name) == IGNORE else name for name in description.mask_names]
-        return {name: frozenset({value}) for value, name in enumerate(names, 1)}, ()
-    paths = evenly([case.label.path for case in cases if case.label], _SAMPLE)
-    contents = [content for path in paths if (content := content_of(path, as_labels=True))]
-    if 2 * sum(content.values is None for content in contents) > len(contents):
-        detail = "the masks have many values and no even areas; export them with one value for each label, as PNG"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
-    values = sorted({value for content in contents for value in content.values or () if value > 0})
-    is_black_and_white = all(
-        content.is_raster and len((content.values or set()) - {0}) <= 1 for content in contents
-    ) and set(values) <= {1, 255, 65535}
-    if is_black_and_white or len(values) < 2:
-        return {FOREGROUND: frozenset({1} if is_black_and_white else values or {1})}, ()
-    labels = {f"label_{value}": frozenset({value}) for value in values}
-    message = f"the masks have the values {listed(map(str, values))}, which count as one label each"
-    remedy = "Name them in dataset.json, so that they mean the same at every site:"
-    line = setting("labels", {"background": 0} | {name: min(value) for name, value in labels.items()})
-    return labels, (Notice(NoticeCode.LABELS_ASSUMED, len(values), message, remedy, setting=line),)
+def _labels(description: Description) -> Labels:
+    """Return the declared labels. If there are none, `with_legend` finds those of the label maps."""
+    names = [IGNORE if label_name(name) == IGNORE else name for name in description.mask_names if name]
+    return description.labels or {name: frozenset({value}) for value, name in enumerate(names, 1)}
 
 
 def _unused_notices(

@@ -58,12 +58,26 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
         'cases hold a label that dataset.json lists as "undrawn", so it is not trained on',
         'If it is drawn wherever it occurs, remove it from "undrawn".',
     )
+    notices += _stray_notices(usable)
     notices += _copy_notices(checked)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
     notices += folder_notices(folder, distinct, data.patient_pattern) or patient_notices(distinct, data.patient_pattern)
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices
+
+
+def _stray_notices(usable: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
+    pixels = sum(each.strays.pixels for each in usable)
+    shades = Counter(shade for each in usable for shade in each.strays.shades)
+    commonest = ", ".join(shade for shade, _ in shades.most_common(5))
+    return notice_about(
+        [each.case.name for each in usable if each.strays.pixels],
+        NoticeCode.STRAY_PIXELS,
+        f"stray pixels or soft edges have values of no label, such as {commonest}; these pixels, {pixels:,} in all, "
+        "are read like the most similar label or background around them",
+        'If such a value is a small label, name it under "labels" in dataset.json. Otherwise there is nothing to do.',
+    )
 
 
 def _copy_notices(checked: Sequence[Checked[Any]]) -> tuple[Notice, ...]:

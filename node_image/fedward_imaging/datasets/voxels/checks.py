@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -12,7 +13,7 @@ from numpy.typing import NDArray
 
 from fedward.preparation import Preparation
 from fedward_autoconfig.footprint import checking_bytes
-from fedward_imaging.datasets.cases import Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import Case, Checked, Folder, Strays, T
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.voxels.label_maps import read_label_map
 from fedward_imaging.datasets.voxels.scans import Scan, read_case, size_of, with_images
@@ -63,7 +64,7 @@ def check_each(
     if not folder.has_masks:
         return _mark_copies(found)
     known = frozenset({0}).union(*folder.labels.values())
-    doubt = _doubt(folder, known, [each.values for each in found if each.values is not None])
+    doubt = _doubt(folder, known, _meant_values(found))
     for index, each in enumerate(found):
         if each.problem is None and each.values is not None and (doubt or each.values - known):
             stray = _listed(each.values - known)
@@ -86,6 +87,7 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
 def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callable[[Case, Scan], T]) -> Checked[T]:
     """Read a case, and return what `keep` makes of it, or its problem."""
     values = None
+    strays = Strays()
     try:
         if not folder.has_masks:
             values = frozenset[int]()
@@ -94,12 +96,23 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
         else:
             label_map = read_label_map(case, folder.labels, folder.undrawn)
             values = label_map.present
+            strays = label_map.strays
             scan = with_images(label_map, case, channels)
             del label_map
             label_digest = _digest([scan.labels])
         image_digest = _digest(scan.image)
         is_flat = scan.labels.shape[2] == 1
-        return Checked(case, values, None, keep(case, scan), scan.findings, image_digest, label_digest, is_flat=is_flat)
+        return Checked(
+            case,
+            values,
+            None,
+            keep(case, scan),
+            scan.findings,
+            image_digest,
+            label_digest,
+            is_flat=is_flat,
+            strays=strays,
+        )
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.
         return Checked(case, values, RefusedError(problem.reason, problem.detail))
@@ -131,10 +144,18 @@ def _mark_copies(found: list[Checked[T]]) -> list[Checked[T]]:
     return marked
 
 
+def _meant_values(found: Sequence[Checked[T]]) -> list[frozenset[int]]:
+    """Return the values of each label map. A stray number that most of them have is a small label, and no slip."""
+    read = [(each.values, each.strays.numbers) for each in found if each.values is not None]
+    holders = Counter(number for _, numbers in read for number in numbers)
+    recurring = {number for number, count in holders.items() if 2 * count > len(read)}
+    return [values | recurring.intersection(numbers) for values, numbers in read]
+
+
 def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]]) -> RefusedError | None:
     """Return why the label maps as a whole do not match the format's labels.
 
-    A single stray value costs its case. A wrong convention would train an empty or wrong class without any other sign.
+    An unknown label costs its case. A wrong convention would train an empty or wrong class without any other sign.
     """
     strange = [values - known for values in found if values - known]
     present = frozenset().union(*found)
@@ -146,7 +167,7 @@ def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]
             advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
     if not detail and 2 * len(strange) > len(found):
         detail = f"{len(strange)} of {len(found)} label maps hold {_listed(frozenset().union(*strange))}"
-        detail += f", which {folder.format} does not name"
+        detail += ", which the data set's labels do not include"
     if not detail and found and present <= {0}:
         detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"
     return RefusedError(Reason.LABEL_CONVENTION, f"{detail}; {advice}") if detail else None

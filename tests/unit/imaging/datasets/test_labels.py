@@ -194,16 +194,13 @@ def pictures(root, mask, ending=".png", channels=("photo",), mode="RGB"):
         (Image.fromarray(LESION > 0), ".tif"),
         (palette(LESION, [0, 0, 0, 128, 0, 0]), ".png"),
         (palette(LESION, [0, 0, 0, 128, 0, 0]), ".tif"),
+        (palette(LESION, [0, 0, 0, 0, 255, 0]).convert("RGB"), ".png"),
+        (Image.fromarray(np.dstack([0 * LESION, 255 * LESION])), ".png"),
         (palette(1 - LESION, [255, 255, 255, 0, 0, 0]), ".png"),
     ],
 )
 def test_a_mask_is_the_same_in_every_kind_of_picture(mask, ending, tmp_path):
     assert np.array_equal(masks_of(pictures(tmp_path, mask, ending))["lesion"][..., 0], LESION.T)
-
-
-def test_a_label_map_in_colour_is_refused(tmp_path):
-    with pytest.raises(RefusedError, match="in colour"):
-        masks_of(pictures(tmp_path, palette(LESION, [0, 0, 0, 0, 255, 0]).convert("RGB")))
 
 
 @pytest.mark.parametrize(

@@ -49,9 +49,9 @@ def flatten(path):
     rewrite(path, lambda values: values[..., 0])
 
 
-def mark(value):
-    """Return a change of one voxel."""
-    return lambda values: np.where(np.arange(values.size).reshape(values.shape) == 0, value, values)
+def mark(value, voxels=1):
+    """Return a change of the first voxels."""
+    return lambda values: np.where(np.arange(values.size).reshape(values.shape) < voxels, value, values)
 
 
 SHIFTED = np.eye(4) + np.array([[0, 0, 0, 2]] + [[0] * 4] * 3)
@@ -59,7 +59,7 @@ SHIFTED = np.eye(4) + np.array([[0, 0, 0, 2]] + [[0] * 4] * 3)
 BAD = {
     "no label map": (lambda root: file(root, "seg").unlink(), Reason.LABEL_MISSING, "no label map"),
     "label map cut short": (lambda root: cut(file(root, "seg")), Reason.CASE_UNREADABLE, "cut short"),
-    "a stray value": (lambda root: rewrite(file(root, "seg"), mark(9)), Reason.LABEL_CONVENTION, "label 9"),
+    "another label": (lambda root: rewrite(file(root, "seg"), mark(9, 17)), Reason.LABEL_CONVENTION, "label 9"),
     "fractions": (lambda root: rewrite(file(root, "seg"), mark(0.5)), Reason.CASE_UNREADABLE, "holds 0.5"),
     "no flair": (lambda root: file(root, "t2f").unlink(), Reason.MODALITY_MISSING, "no t2f"),
     "image cut short": (lambda root: cut(file(root, "t1c")), Reason.CASE_UNREADABLE, "cut short"),

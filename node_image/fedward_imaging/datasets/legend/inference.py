@@ -1,0 +1,150 @@
+"""Infer labels from the shades of all label maps together."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from fedward_imaging.datasets.cases import Labels, Legend, Notice
+from fedward_imaging.datasets.legend.declared import colour_text, declaration
+from fedward_imaging.datasets.legend.summaries import Summary
+from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.voxels.census import is_near, without_near
+from fedward_imaging.datasets.voxels.shades import GREY, WHITES
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+FOREGROUND = "foreground"
+"""The label of masks with one value, unless dataset.json names it."""
+
+_ONE_LABEL: Labels = {FOREGROUND: frozenset({1})}
+_WHITE = 255 * GREY
+_RECURRING = 0.25
+_FEWEST_RECURRING = 3
+"""Specks of one shade in this share and number of the masks are a small label, and no slips."""
+_FEWEST_OBJECTS = 4
+_MANY_OBJECTS = 8
+_MOST_CLASSES = 128
+_NEARLY_ALL = 0.8
+
+Summaries = Collection[Summary]
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """Labels, the legend that leads to their values, and what was assumed for that."""
+
+    labels: Labels
+    legend: Legend = field(default_factory=Legend)
+    notices: tuple[Notice, ...] = ()
+
+    @property
+    def line(self) -> str:
+        """The line of dataset.json that declares it."""
+        return setting("labels", declaration(self.labels, self.legend))
+
+
+def infer(summaries: Summaries) -> Reading:
+    """Return a label for each value or colour that was drawn, or one for all if they number objects.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if most files are no masks.
+    """
+    masks = [each for each in summaries if each.is_mask]
+    if 2 * len(masks) < len(summaries):
+        detail = "the masks have many values and no even areas; export them with one value for each label, as PNG"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    pairs = palette_pairs(masks)
+    indices_vary = len({colour for _, colour in pairs}) < len(pairs)
+    if any(each.is_colour for each in masks) or (indices_vary and not _count_up(masks)):
+        return infer_colours(masks)
+    return _infer_numbers(masks)
+
+
+def infer_colours(summaries: Summaries) -> Reading:
+    """Return a label for each colour. Its name holds the colour, so that sites with other labels agree on it."""
+    masks = [each.in_colour() for each in summaries if each.is_mask]
+    colours = _drawn_shades(masks, _WHITE)
+    if _are_too_many(colours, masks):
+        return _joined(len(colours))
+    background = next((colour for colour in (0, _WHITE, *colours) if colour in colours), 0)
+    values = {colour: value for value, colour in enumerate(sorted(set(colours) - {background}, reverse=True), 1)}
+    legend = Legend(colours=((background, 0), *values.items()))
+    if len(values) < 2 and background == 0:
+        return Reading(_ONE_LABEL, legend if values else Legend())
+    labels = {f"colour_{colour:06x}": frozenset({value}) for colour, value in values.items()}
+    found = f"the colours {listed(map(colour_text, values))} on {colour_text(background)}"
+    return _assumed(Reading(labels if len(labels) > 1 else _ONE_LABEL, legend), found)
+
+
+def palette_pairs(summaries: Summaries) -> Counter[tuple[int, int]]:
+    """Count the masks that draw an index in a colour."""
+    return Counter((index, each.palette[index]) for each in summaries for index in each.drawn & each.palette.keys())
+
+
+def _infer_numbers(masks: Summaries) -> Reading:
+    values = sorted(set(_drawn_shades(masks, 255)) - {0})
+    are_pictures = all(each.is_raster for each in masks)
+    have_one_value = all(len(each.drawn.intersection(values)) <= 1 for each in masks)
+    if are_pictures and have_one_value and set(values) <= {1, *WHITES}:
+        return Reading(_ONE_LABEL)
+    if len(values) < 2:
+        return Reading({FOREGROUND: frozenset(values or {1})})
+    count_up = _count_up(masks)
+    # In volumes, vertebrae and ribs count up too, and are labels of their own.
+    if _are_too_many(values, masks) or (count_up and are_pictures and len(values) >= _MANY_OBJECTS):
+        return _joined(len(values))
+    labels = {f"label_{value}": frozenset({value}) for value in values}
+    reading = _assumed(Reading(labels), f"the values {listed(map(str, values))}")
+    if not count_up:
+        return reading
+    message = "the values count up from 1 to another number in each mask, so they may be the numbers of objects"
+    remedy = "If all objects are of one kind, join them in dataset.json instead:"
+    doubt = Notice(NoticeCode.LABELS_ASSUMED, len(values), message, remedy, setting=_joined(len(values)).line)
+    return Reading(labels, notices=(*reading.notices, doubt))
+
+
+def _drawn_shades(masks: Summaries, white: int) -> list[int]:
+    """Return the shades that are an area in any mask, or a speck in many; those of most masks first."""
+    holders = Counter(shade for each in masks for shade in dict.fromkeys((*each.areas, *each.specks)))
+    areas = {shade for each in masks for shade in each.areas}
+    labelled = sum(bool(each.drawn) for each in masks)
+    fewest = min(max(_FEWEST_RECURRING, _RECURRING * labelled), labelled // 2 + 1)
+    shades = [shade for shade, count in holders.most_common() if shade in areas or count >= fewest]
+    exact = {shade for each in masks if not each.is_blurred for shade in (*each.areas, *each.specks)}
+    blurred = [shade for shade in shades if shade not in exact]
+    pure = [shade for shade in (0, white) if is_near(shade, blurred)]
+    return without_near([*pure, *blurred], kept=[shade for shade in shades if shade in exact])
+
+
+def _count_up(masks: Summaries) -> bool:
+    """Return whether each mask has the values from 1 to a number of its own. Most would have the last organ."""
+    drawn = [each.drawn for each in masks if each.drawn]
+    lasts = Counter(max(values) for values in drawn)
+    if len(lasts) < 3 or max(lasts) < _FEWEST_OBJECTS:
+        return False
+    complete = sum(len(values) > _NEARLY_ALL * max(values) for values in drawn)
+    return complete >= _NEARLY_ALL * len(drawn) and lasts[max(lasts)] <= max(1, _RECURRING * len(drawn))
+
+
+def _are_too_many(shades: Collection[int], masks: Summaries) -> bool:
+    """Return whether there are more shades than a data set has classes. In an atlas, each mask has nearly all."""
+    held = sum(len(each.drawn) for each in masks)
+    return len(shades) > _MOST_CLASSES and held < _NEARLY_ALL * len(shades) * len(masks)
+
+
+def _joined(count: int) -> Reading:
+    reading = Reading(_ONE_LABEL, Legend(joins_objects=True))
+    message = f"the masks have {count} values that look like a number for each object, and count as one label"
+    remedy = 'If they are different labels, name each under "labels" in dataset.json. Otherwise name the one label:'
+    notice = Notice(NoticeCode.LABELS_ASSUMED, count, message, remedy, setting=reading.line)
+    return Reading(reading.labels, reading.legend, (notice,))
+
+
+def _assumed(reading: Reading, found: str) -> Reading:
+    message = f"the masks have {found}, which count as one label each"
+    remedy = "Name them in dataset.json, so that they mean the same at every site:"
+    notice = Notice(NoticeCode.LABELS_ASSUMED, len(reading.labels), message, remedy, setting=reading.line)
+    return Reading(reading.labels, reading.legend, (notice,))

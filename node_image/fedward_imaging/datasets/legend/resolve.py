@@ -1,0 +1,147 @@
+"""Decide once what a data set's label maps mean: by dataset.json, an annotation tool's file, or their content."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Legend, Notice, notice_about
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered, read_declared
+from fedward_imaging.datasets.legend.inference import infer, infer_colours, palette_pairs
+from fedward_imaging.datasets.legend.summaries import FEWEST_FILES, Summary, spread, summarise
+from fedward_imaging.datasets.legend.tool_files import COLOUR_LISTS, NAME_LISTS, nearest_files, read_colours, read_names
+from fedward_imaging.io.formats import PICTURES, ending_of
+from fedward_imaging.io.pictures import may_have_colours
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason
+
+_NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have; export it again")
+
+
+def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
+    """Give each label map its legend, and a data set without labels those of its label maps.
+
+    Args:
+        folder: the cases, with the labels that dataset.json, the layout or the names of masks give, if any.
+        description: its dataset.json.
+        files: all of the data set.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if the files are no masks, or a tool's list cannot be followed.
+    """
+    paths = [case.label.path for case in folder.cases if case.label]
+    if not paths or (not folder.labels and folder.format in LISTED_FORMATS):
+        return folder
+    if description.labels and folder.labels == description.labels:
+        _, declared = read_declared(description.document["labels"])
+        if declared != Legend() or description.background:
+            return _for_all(folder, declared, description.background)
+    pictures = [path for path in paths if ending_of(path.name) in PICTURES]
+    if named := _by_name_lists(folder, pictures, files) or _by_colour_lists(folder, pictures, files):
+        return named
+    if folder.labels:
+        return _with_declared_numbers(folder, paths)
+    summaries = summarise(paths)
+    reading = infer(summaries.values())
+    notices = reading.notices + _palette_notices(folder, summaries, reading.legend)
+    return _for_all(replace(folder, labels=reading.labels, notices=folder.notices + notices), reading.legend)
+
+
+def _for_all(folder: Folder, legend: Legend, background: int = 0) -> Folder:
+    return replace(folder, cases=tuple(_with(case, legend, background) for case in folder.cases))
+
+
+def _with(case: Case, legend: Legend, background: int = 0) -> Case:
+    return replace(case, label=replace(case.label, legend=legend, background=background)) if case.label else case
+
+
+def _by_name_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:
+    sources = nearest_files(masks, files, NAME_LISTS)
+    lists = {source: read_names(source) for source in dict.fromkeys(sources.values())}
+    summaries = summarise(list(sources), FEWEST_FILES)
+    return _by_lists(folder, sources, lists, are_colours=False) if _fit(summaries, sources, lists) else None
+
+
+def _by_colour_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:
+    sources = nearest_files(masks, files, COLOUR_LISTS)
+    lists = {source: read_colours(source) for source in dict.fromkeys(sources.values())}
+    summaries = {path: each.in_colour() for path, each in summarise(list(sources), FEWEST_FILES).items()}
+    return _by_lists(folder, sources, lists, are_colours=True) if _fit(summaries, sources, lists) else None
+
+
+def _fit(summaries: Mapping[Path, Summary], sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]]) -> bool:
+    """Return whether the lists describe most masks. They do not if the masks were converted after the export."""
+    votes = [each.drawn <= lists[sources[path]].keys() for path, each in summaries.items() if each.drawn]
+    return 2 * sum(votes) > len(votes)
+
+
+def _by_lists(
+    folder: Folder, sources: Mapping[Path, Path], lists: Mapping[Path, dict[int, str]], *, are_colours: bool
+) -> Folder | None:
+    """Follow the names in each mask's list; None if dataset.json names the values otherwise."""
+    entries = {(shade, label_name(name)) for names in lists.values() for shade, name in names.items()}
+    labels = folder.labels or numbered(name for names in lists.values() for name in names.values())
+    values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items() if len(own) == 1}
+    if any(name not in values for _, name in entries):
+        if len(dict(entries)) < len(entries):
+            raise invalid(f'lacks "labels" of {min(lists).name}, whose values differ between masks; name them alike')
+        return None
+    cases = []
+    holders = defaultdict(set)
+    for case in folder.cases:
+        source = sources.get(case.label.path) if case.label else None
+        if source is None or not lists[source]:
+            cases.append(replace(case, fault=case.fault or _NO_LIST) if case.label else case)
+            continue
+        table = tuple((shade, values[label_name(name)]) for shade, name in lists[source].items())
+        legend = Legend(colours=table, source=source) if are_colours else Legend(numbers=table, source=source)
+        cases.append(_with(case, legend))
+        for _, value in table:
+            holders[value].add(case.name)
+    named_by = {name: frozenset(holders[min(own)]) for name, own in labels.items() if not folder.labels}
+    return replace(folder, cases=tuple(cases), labels=labels, named_by=named_by)
+
+
+def _with_declared_numbers(folder: Folder, paths: Sequence[Path]) -> Folder:
+    """Numbers do not say which colour is which label, unless there is only one of each."""
+    if not any(map(may_have_colours, spread(paths, FEWEST_FILES))):
+        return folder
+    summaries = summarise(paths, FEWEST_FILES)
+    if any(each.palette for each in summaries.values()):
+        summaries = summarise(paths)
+    drawn = [each for each in summaries.values() if each.is_mask and each.drawn]
+    if not any(each.is_colour for each in drawn):
+        return replace(folder, notices=folder.notices + _palette_notices(folder, summaries, Legend()))
+    reading = infer_colours(drawn)
+    values = frozenset().union(*folder.labels.values())
+    if len(values) == 1 and not reading.notices:
+        return _for_all(
+            folder, Legend(tuple((colour, value * min(values)) for colour, value in reading.legend.colours))
+        )
+    message = "label maps are in colour, but the labels are declared as numbers"
+    remedy = "Give each colour the name of its label in dataset.json:"
+    notice = Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy, setting=reading.line)
+    return replace(folder, notices=(*folder.notices, notice))
+
+
+def _palette_notices(folder: Folder, summaries: Mapping[Path, Summary], legend: Legend) -> tuple[Notice, ...]:
+    """Warn of the masks whose palette pairs an index and a colour otherwise than most do."""
+    usual: dict[int, int] = {}
+    for (index, colour), _ in palette_pairs(summaries.values()).most_common():
+        if colour not in usual.values():
+            usual.setdefault(index, colour)
+    odd = {path for path, each in summaries.items() if not palette_pairs([each]).keys() <= usual.items()}
+    if not odd or legend.joins_objects:
+        return ()
+    names = [case.name for case in folder.cases if case.label and case.label.path in odd]
+    message = "the palettes of the masks give one index different colours, or one colour different indices"
+    if legend.colours:
+        remedy = 'If the indices are the labels, give them as numbers under "labels" in dataset.json.'
+        return notice_about(names, NoticeCode.PALETTES_DIFFER, f"{message}; the colours decide", remedy)
+    remedy = "If the colours are the labels, name them in dataset.json:"
+    line = infer_colours(summaries.values()).line
+    return notice_about(names, NoticeCode.PALETTES_DIFFER, f"{message}; the indices decide", remedy, line)

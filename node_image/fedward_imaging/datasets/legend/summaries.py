@@ -1,0 +1,121 @@
+"""Read a data set's label maps, and keep of each only which shades it has."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import lru_cache
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.cases import Volume
+from fedward_imaging.datasets.voxels.census import Census, take_census
+from fedward_imaging.datasets.voxels.shades import GREY, colours_of, distinct_values, is_in_colour, is_lossy, numbers_of
+from fedward_imaging.datasets.voxels.strays import foreign_shades
+from fedward_imaging.io.pictures import PaletteError
+from fedward_imaging.io.reading import read_file
+from fedward_protocol.reasons import RefusedError
+
+FEWEST_FILES = 64
+MOST_FILES = 4096
+_MOST_VOXELS = 1 << 30
+"""Bounds the time that finding the cases takes."""
+_MANY_SHADES = 32
+_MOST_CHANGES = 0.7
+"""Of the drawn voxels of a mask with many shades, the share that may differ from the next voxel."""
+
+
+@dataclass(frozen=True, slots=True)
+class Summary:
+    """One label map; `areas`, `specks` and `is_blurred` are those of its `Census`.
+
+    Attributes:
+        is_mask: it has even areas, unlike a scan.
+        is_colour: the shades are colours.
+        palette: the colour of each value that occurs, if the file has a palette.
+    """
+
+    areas: tuple[int, ...]
+    specks: tuple[int, ...]
+    voxels: int
+    is_mask: bool
+    is_raster: bool
+    is_blurred: bool
+    is_colour: bool
+    palette: Mapping[int, int] = field(default_factory=dict)
+
+    @property
+    def drawn(self) -> frozenset[int]:
+        """Its areas and specks, without 0."""
+        return frozenset({*self.areas, *self.specks} - {0})
+
+    def in_colour(self) -> Summary:
+        """Return it with the colours that a viewer shows."""
+        if self.is_colour:
+            return self
+
+        def shown(values: Sequence[int]) -> tuple[int, ...]:
+            return tuple(self.palette.get(value, min(value, 255) * GREY) for value in values)
+
+        return replace(self, areas=shown(self.areas), specks=shown(self.specks), is_colour=True)
+
+
+def summarise(paths: Sequence[Path], most: int = MOST_FILES) -> dict[Path, Summary]:
+    """Summarise all label maps that can be read, or of a large data set some that are spread over all."""
+    summaries = _summarise_some(paths, FEWEST_FILES)
+    voxels = sum(each.voxels for each in summaries.values())
+    affordable = min(most, _MOST_VOXELS * len(summaries) // max(voxels, 1))
+    return summaries | _summarise_some(paths, affordable) if affordable > FEWEST_FILES else summaries
+
+
+def spread(paths: Sequence[Path], count: int) -> Sequence[Path]:
+    """Return at most `count` files, spread over all."""
+    return paths[:: math.ceil(len(paths) / count) or 1]
+
+
+def _summarise_some(paths: Sequence[Path], count: int) -> dict[Path, Summary]:
+    summaries = {}
+    for path in spread(paths, count):
+        with suppress(OSError, RefusedError):  # reported when the case is checked
+            status = path.stat()
+            summaries[path] = _summary(path, (status.st_ino, status.st_ctime_ns, status.st_size))
+    return summaries
+
+
+@lru_cache(maxsize=2 * MOST_FILES)
+def _summary(path: Path, _version: tuple[int, int, int]) -> Summary:
+    volume = Volume(path)
+    try:
+        file = read_file(path, frozenset(range(256)))
+    except PaletteError:
+        file = read_file(path)
+    is_colour = is_in_colour(file, volume)
+    shades = colours_of(file) if is_colour else numbers_of(file, volume)
+    census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume))
+    palette = {}
+    if file.has_palette and not is_colour:
+        pairs = distinct_values(shades.astype(np.uint32) << 24 | colours_of(read_file(path)))
+        palette = dict(divmod(pair, 1 << 24) for pair in sorted(pairs))
+    return Summary(
+        areas=census.areas,
+        specks=census.specks,
+        voxels=shades.size,
+        is_mask=_has_even_areas(shades, census),
+        is_raster=file.is_raster,
+        is_blurred=census.is_blurred,
+        is_colour=is_colour,
+        palette=palette,
+    )
+
+
+def _has_even_areas(shades: NDArray[Any], census: Census) -> bool:
+    if census.is_blurred:
+        return not foreign_shades(census, {0, *census.areas})
+    if len(census.counts) <= _MANY_SHADES:
+        return True
+    return bool(np.count_nonzero(shades[1:] != shades[:-1]) <= _MOST_CHANGES * census.drawn)

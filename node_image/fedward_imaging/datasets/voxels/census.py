@@ -1,0 +1,140 @@
+"""Tell the shades that were drawn in one mask from those that resizing, compression or a slip has left."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.voxels.shades import FEW_PIXELS, NEAR, count_values, distance, is_almost_black_and_white
+
+VISIBLE = 64
+"""A picture with a brighter shade is made to be looked at. In a darker one, the values are the numbers of labels."""
+SMALL_SHARE = 0.1
+"""Of the drawn pixels, the most that can be stray."""
+
+_FEW_PAINTED_PIXELS = 256
+"""Painting programs leave more stray pixels than annotation tools do."""
+_SOLID = 0.25
+"""Share of a shade's pixels that must begin a square of four. Soft edges and noise have hardly any."""
+_MOST_IN_LINES = 0.85
+"""If two shades have more of the pixels outside solid areas, these are drawn lines and no soft edges."""
+_MANY_SHADES = 16
+_DOMINANT = 0.2
+
+
+@dataclass(frozen=True, slots=True)
+class Census:
+    """The shades of a mask. One that is neither an area nor a speck is noise.
+
+    Attributes:
+        counts: the pixels of each shade, the commonest first.
+        areas: the shades that were plainly drawn, and the background.
+        specks: those of a few pixels, which are a label only if many masks have them.
+        is_painted: the shades are brightness or colour, so that close ones look alike.
+        is_blurred: it has soft edges, or the noise of compression.
+    """
+
+    counts: Mapping[int, int]
+    areas: tuple[int, ...]
+    specks: tuple[int, ...]
+    is_painted: bool = False
+    is_blurred: bool = False
+
+    @property
+    def drawn(self) -> int:
+        """The pixels that do not have the commonest shade."""
+        return _drawn(self.counts)
+
+
+def take_census(shades: NDArray[Any], *, is_raster: bool, is_lossy: bool, known: Collection[int] = ()) -> Census:
+    """Sort the shades of a mask.
+
+    Args:
+        shades: (X, Y, Z), of `numbers_of` or `colours_of`.
+        is_raster: the file is a picture, or a stack of them.
+        is_lossy: its format changes values.
+        known: shades of labels, which are no sign of soft edges however thin they are.
+    """
+    counts = dict(sorted(count_values(shades).items(), key=lambda item: -item[1]))
+    is_visible = bool(distance(list(counts), 0).max() >= VISIBLE)
+    if not is_lossy and not (is_raster and shades.dtype != np.uint16 and is_visible):
+        return Census(counts, *_by_size(counts, counts, FEW_PIXELS))
+    small = SMALL_SHARE * _drawn(counts)
+    few = max(FEW_PIXELS, min(_FEW_PAINTED_PIXELS, small))
+    solid = _solid_shades(shades, counts)
+    if len(counts) > _MANY_SHADES and is_almost_black_and_white(shades):
+        areas, specks = _by_size(_dominant_greys(solid, counts), counts, few)
+        return Census(counts, (0, 255, *areas), specks, is_painted=True, is_blurred=True)
+    thin = counts.keys() - {*solid, *known}
+    has_edges = len(solid) > 1 or len(counts) > _MANY_SHADES
+    if is_lossy or (has_edges and len(thin) >= len(solid) and _are_soft_edges([counts[shade] for shade in thin])):
+        sizes = {shade: counts[shade] for shade in solid} | _plateaus(shades, counts)
+        largest_first = sorted(sizes, key=lambda shade: -sizes[shade])
+        return Census(counts, *_by_size(without_near(largest_first), sizes, few), is_painted=True, is_blurred=True)
+    faint = {shade for shade in thin if counts[shade] <= max(few, small) and is_near(shade, solid)}
+    return Census(counts, *_by_size([shade for shade in counts if shade not in faint], counts, few), is_painted=True)
+
+
+def is_near(shade: int, others: Collection[int]) -> bool:
+    """Return whether compression could have made a shade out of one of the others."""
+    return bool((distance(list(others), shade) < NEAR).any())
+
+
+def without_near(shades: Iterable[int], kept: Iterable[int] = ()) -> list[int]:
+    """Return `kept`, and each of the shades that is not near an earlier one."""
+    distinct = list(kept)
+    for shade in shades:
+        if not is_near(shade, distinct):
+            distinct.append(shade)
+    return distinct
+
+
+def _drawn(counts: Mapping[int, int]) -> int:
+    return sum(counts.values()) - max(counts.values())
+
+
+def _by_size(shades: Collection[int], counts: Mapping[int, int], few: float) -> tuple[tuple[int, ...], tuple[int, ...]]:
+    areas = tuple(shade for shade in shades if counts[shade] > few)
+    specks = tuple(shade for shade in shades if counts[shade] <= few)
+    return areas, specks
+
+
+def _solid_shades(shades: NDArray[Any], counts: Mapping[int, int]) -> list[int]:
+    corner = shades[:-1, :-1]
+    begins_square = (corner == shades[1:, :-1]) & (corner == shades[:-1, 1:]) & (corner == shades[1:, 1:])
+    squares = count_values(corner[begins_square])
+    return [shade for shade, count in counts.items() if squares.get(shade, 0) >= _SOLID * count]
+
+
+def _plateaus(shades: NDArray[Any], counts: Mapping[int, int]) -> dict[int, int]:
+    """Return the pixels of areas that are even but for noise, by their commonest shade; none for a scan's gradients."""
+    corner = shades[:-2, :-2]
+    is_even = (distance(corner, shades[2:, :-2]) < NEAR) & (distance(corner, shades[:-2, 2:]) < NEAR)
+    evens = count_values(corner[is_even])
+    remaining = np.array([(shade, count, evens.get(shade, 0)) for shade, count in counts.items()])
+    plateaus: dict[int, int] = {}
+    while remaining[:, 2].sum() > FEW_PIXELS:
+        shade = int(remaining[remaining[:, 2].argmax(), 0])
+        is_close = distance(remaining[:, 0], shade) < NEAR
+        _, pixels, even = remaining[is_close].sum(axis=0).tolist()
+        if even > max(FEW_PIXELS, pixels / 2):
+            if (distance(list(plateaus), shade) < 2 * NEAR).any():
+                return {}
+            plateaus[shade] = pixels
+        remaining = remaining[~is_close]
+    return plateaus
+
+
+def _dominant_greys(solid: Iterable[int], counts: Mapping[int, int]) -> list[int]:
+    """Return the greys that stand out between black and white. Enlarging makes those of a soft edge solid too."""
+    greys = {shade: count for shade, count in counts.items() if NEAR <= shade <= 255 - 2 * NEAR}
+    total = sum(greys.values())
+    return [shade for shade in solid if greys.get(shade, 0) > _DOMINANT * total]
+
+
+def _are_soft_edges(counts: list[int]) -> bool:
+    return sum(counts) > FEW_PIXELS and sum(sorted(counts)[-2:]) <= _MOST_IN_LINES * sum(counts)

@@ -1,0 +1,43 @@
+"""Tell organs that touch from labels that overlap. Contours that were drawn one by one often share a few voxels."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from functools import cache
+from itertools import combinations
+
+from fedward_imaging.datasets.cases import Labels
+from fedward_imaging.datasets.regions import share_values
+from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.datasets.voxels.shades import count_values, distinct_values
+
+_MOST_SHARED = 0.1
+"""Of the smaller of two labels that only touch. A tumour lies mostly within its organ."""
+
+
+def have_overlap(scan: Scan, names: Collection[str]) -> bool:
+    """Return whether some of these labels share more voxels than they would by touching."""
+    legend = {name: values for name, values in without_contacts(scan, names).items() if name in names}
+    if not share_values(legend):
+        return False
+    present = distinct_values(scan.labels)
+    return share_values({name: values & present for name, values in legend.items()})
+
+
+def without_contacts(scan: Scan, names: Iterable[str]) -> Labels:
+    """Return a scan's legend, in which the voxels where some of these labels touch belong only to the smallest."""
+    chosen = {name: scan.legend[name] for name in sorted(names) if name in scan.legend}
+    if not share_values(chosen):
+        return scan.legend
+    counts = count_values(scan.labels)
+
+    @cache
+    def size(values: frozenset[int]) -> int:
+        return sum(counts.get(value, 0) for value in values)
+
+    legend = dict(scan.legend)
+    for smaller, larger in combinations(sorted(chosen, key=lambda name: size(chosen[name])), 2):
+        shared = chosen[smaller] & chosen[larger]
+        if 0 < size(shared) <= _MOST_SHARED * size(chosen[smaller]):
+            legend[larger] -= shared
+    return legend

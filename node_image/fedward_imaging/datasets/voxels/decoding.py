@@ -1,0 +1,173 @@
+"""Turn the shades in a case's mask files into the values of the data set's labels."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping, Set
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.cases import MOST_LABELS, Strays, Volume
+from fedward_imaging.datasets.legend.declared import colour_text
+from fedward_imaging.datasets.voxels.census import VISIBLE, Census, is_near, take_census
+from fedward_imaging.datasets.voxels.shades import (
+    WHITES,
+    colours_of,
+    distinct_values,
+    is_almost_black_and_white,
+    is_in_colour,
+    is_lossy,
+    numbers_of,
+)
+from fedward_imaging.datasets.voxels.strays import foreign_shades, without_strays
+from fedward_imaging.io.alignment import align
+from fedward_imaging.io.image_file import ImageFile, unreadable
+from fedward_imaging.io.reading import read_file
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import Reason, RefusedError
+
+_NAMED_SHADES = 5
+
+
+class Decoder:
+    """Reads the masks of one case.
+
+    Args:
+        known: the values of the labels, with 0. None if each file is the mask of one label, in any shade.
+
+    Attributes:
+        findings: what deserves a warning.
+    """
+
+    def __init__(self, known: frozenset[int] | None) -> None:
+        self.findings: set[NoticeCode] = set()
+        self._known = known
+        self._is_binary = known is None or len(known) == 2
+        self._stray_pixels: Counter[str] = Counter()
+        self._stray_numbers: set[int] = set()
+
+    @property
+    def strays(self) -> Strays:
+        """The pixels that had the shade of no label, in all files so far."""
+        commonest = tuple(shade for shade, _ in self._stray_pixels.most_common(_NAMED_SHADES))
+        return Strays(self._stray_pixels.total(), commonest, tuple(sorted(self._stray_numbers)))
+
+    def read(self, volume: Volume) -> ImageFile:
+        """Read a file. A palette gives indices, unless the legend has colours."""
+        if volume.legend.colours:
+            return read_file(volume.path)
+        stored = {*(self._known or (0, 1)), volume.background, *(WHITES if self._is_binary else ())}
+        return read_file(volume.path, stored)
+
+    def decode(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
+        """Return a file's values (X, Y, Z) with the background as 0, together with those of its further masks."""
+        values = self._values(file, volume)
+        for path in volume.further:
+            further = replace(volume, path=path, further=())
+            other = self.read(further)
+            other = replace(other, values=self._values(other, further)[..., None])
+            added = align(other, file, ("a mask", "another mask"), self.findings)[..., 0]
+            if self._is_binary and values.any():  # one file may be of 1 bit, and the other of 8
+                added = (added > 0) * values.max()
+            values = np.maximum(values, added)
+        return values
+
+    def _values(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
+        legend = volume.legend
+        if legend.colours:
+            remedy = 'correct it, or give the colour under "labels" in dataset.json'
+            return self._translated(colours_of(file), dict(legend.colours), file, volume, remedy)
+        is_colour = is_in_colour(file, volume)
+        shades = colours_of(file) if is_colour else self._numbers(file, volume)
+        if legend.joins_objects:
+            return (shades > 0).astype(np.uint8)
+        if self._known is None:
+            return self._one_label(shades, file, volume)
+        if is_colour:
+            raise unreadable('a label map is in colour; in dataset.json, give "labels" such as {"tumour": "#ff0000"}')
+        if legend.numbers:
+            return self._translated(shades, dict(legend.numbers), file, volume, "export it again with its names")
+        values = self._cleaned(shades, self._known | {volume.background}, file, volume)
+        return _with_background_as_zero(values, file, volume.background)
+
+    def _numbers(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
+        values = numbers_of(file, volume)
+        if is_lossy(volume) and (not self._is_binary or 0 < values.max() < 128):
+            raise unreadable("JPEG changes the values of labels, and suits only black and white masks; export PNG")
+        may_be_soft = self._is_binary and file.is_raster and not volume.legend.joins_objects
+        if is_lossy(volume) or (may_be_soft and is_almost_black_and_white(values)):
+            return (values >= 128) * np.uint8(255)
+        return values
+
+    def _cleaned(self, values: NDArray[Any], known: Set[int], file: ImageFile, volume: Volume) -> NDArray[Any]:
+        """Remove stray values. A map with a foreign value stays as it is, to be judged together with the others."""
+        present = distinct_values(values)
+        may_be_white = self._is_binary and file.is_raster
+        if len(known) == 1 or present <= known or (may_be_white and is_black_and_white(present)):
+            return values
+        census = take_census(values, is_raster=file.is_raster, is_lossy=False, known=() if may_be_white else known)
+        if may_be_white and not volume.background:
+            known = {0, _shade_of_only_label(census, max(known))}
+        return values if foreign_shades(census, known) else self._without_strays(values, census, known)
+
+    def _one_label(self, shades: NDArray[Any], file: ImageFile, volume: Volume) -> NDArray[Any]:
+        if len(distinct_values(shades) - {0}) > 1:
+            census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume))
+            drawn = [shade for shade in census.areas if shade and not (census.is_blurred and is_near(shade, [0]))]
+            known = {0, drawn[0] if drawn else max(census.counts)}
+            if foreign_shades(census, known):
+                detail = (
+                    "the mask of one label has areas of several values; save it with one value on a background of 0"
+                )
+                raise RefusedError(Reason.LABEL_CONVENTION, detail)
+            shades = self._without_strays(shades, census, known)
+        return (shades > 0).view(np.uint8)
+
+    def _translated(
+        self, shades: NDArray[Any], table: Mapping[int, int], file: ImageFile, volume: Volume, remedy: str
+    ) -> NDArray[Any]:
+        if not distinct_values(shades) <= table.keys():
+            census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume), known=table)
+            if foreign := foreign_shades(census, table.keys()):
+                shown = ", ".join(_text(shade, shades) for shade in sorted(foreign[:_NAMED_SHADES]))
+                raise RefusedError(Reason.LABEL_CONVENTION, f"a label map holds {shown}, which no label has; {remedy}")
+            shades = self._without_strays(shades, census, table.keys())
+        stored = sorted(table)
+        return np.array([table[shade] for shade in stored], np.uint16)[np.searchsorted(stored, shades)]
+
+    def _without_strays(self, shades: NDArray[Any], census: Census, known: Set[int]) -> NDArray[Any]:
+        strays = {shade: count for shade, count in census.counts.items() if shade not in known}
+        self._stray_pixels.update({_text(shade, shades): count for shade, count in strays.items()})
+        if not census.is_painted and self._known:
+            self._stray_numbers.update(strays)
+        return without_strays(shades, census, known)
+
+
+def is_black_and_white(present: Set[int]) -> bool:
+    """Return whether a picture with these values has 1, 8 or 16 bits, and no grey."""
+    return present - {0} <= WHITES or present <= {0, 1}
+
+
+def _shade_of_only_label(census: Census, declared: int) -> int:
+    """A picture may show the only label in white, whatever its declared value."""
+    usual = 255 if census.is_painted and declared < VISIBLE else declared
+    if census.is_blurred:
+        return usual
+    return next((shade for shade in census.areas if shade in {declared, 1, *WHITES}), usual)
+
+
+def _with_background_as_zero(values: NDArray[Any], file: ImageFile, background: int) -> NDArray[Any]:
+    if not background:
+        return values
+    if file.is_raster and background in WHITES and values.max() == 1:  # a picture of 1 bit
+        background = 1
+    swapped = np.arange(MOST_LABELS, dtype=np.uint16)
+    swapped[[0, background]] = background, 0
+    return np.asarray(swapped[values])
+
+
+def _text(shade: int, shades: NDArray[Any]) -> str:
+    return colour_text(shade) if shades.dtype == np.uint32 else str(shade)

@@ -1,0 +1,117 @@
+"""The values of a mask as it is stored: whole numbers, or colours as 0xRRGGBB. Both are called shades."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from fedward_imaging.datasets.cases import MOST_LABELS, Volume
+from fedward_imaging.io.formats import JPEG, ending_of
+from fedward_imaging.io.image_file import ImageFile, unreadable
+
+WHITES = frozenset({255, 65535})
+GREY = 0x010101
+"""Times a grey value, this gives its colour."""
+NEAR = 24
+"""Compression moves a shade by less than this."""
+FEW_PIXELS = 16
+"""A slip of the pen has no more."""
+
+_TOLERANCE = 1e-3
+"""Scaled and resampled label maps have values such as 1.00000002."""
+_CHUNK_VOXELS = 1 << 20
+_MOST_PIXELS = 1 << 26
+_MOST_EXACT_VALUES = 4
+"""A picture with no more values was saved without loss, so each may be a label."""
+
+
+def is_lossy(volume: Volume) -> bool:
+    """Return whether a file's format changes its values."""
+    return ending_of(volume.path.name) in JPEG
+
+
+def is_in_colour(file: ImageFile, volume: Volume) -> bool:
+    """Return whether a mask is drawn in colour. A grey one may have a few tinted pixels."""
+    if not file.is_colour:
+        return False
+    red, green, blue = np.moveaxis(file.values, 3, 0)
+    brightest = np.maximum(np.maximum(red, green), blue)
+    tints = brightest - np.minimum(np.minimum(red, green), blue)
+    tinted = int(np.count_nonzero(tints > (NEAR if is_lossy(volume) else 0)))
+    return tinted > min(FEW_PIXELS, int(np.count_nonzero(brightest)) // 10)
+
+
+def colours_of(file: ImageFile) -> NDArray[np.uint32]:
+    """Return the colour of each pixel (X, Y, Z), also of a grey picture."""
+    if file.values.dtype != np.uint8 or not (file.is_colour or file.values.shape[3] == 1):
+        raise unreadable("a label map has no colours of 8 bits; save it as an ordinary PNG")
+    channels = file.values.astype(np.uint32)
+    if not file.is_colour:
+        return channels[..., 0] * np.uint32(GREY)
+    return np.asarray(channels[..., 0] << 16 | channels[..., 1] << 8 | channels[..., 2], np.uint32)
+
+
+def numbers_of(file: ImageFile, volume: Volume) -> NDArray[Any]:
+    """Return the values (X, Y, Z) of a mask that is not in colour, as uint8 or uint16."""
+    count = file.values.shape[3]
+    if count != 1 and volume.channel is None and not file.is_colour:
+        raise unreadable(f"the label map has {count} volumes instead of one; merge them, or save a mask for each")
+    values: NDArray[Any] = file.values[..., volume.channel or 0]
+    if values.dtype in (np.uint8, np.uint16):
+        return values
+    if values.dtype.kind != "f" and values.min() >= 0 and int(values.max()) < MOST_LABELS:
+        return values.astype(np.uint16)
+    whole = np.empty(values.shape, np.uint16, order="F")
+    for index in range(values.shape[2]):
+        whole[..., index] = _rounded(values[..., index])
+    return whole
+
+
+def distance(shades: ArrayLike, other: ArrayLike) -> NDArray[np.int32]:
+    """Return the largest difference in red, green or blue; for grey values, their difference."""
+    first, second = np.asarray(shades, np.int32), np.asarray(other, np.int32)
+    red, green, blue = (np.abs((first >> shift & 255) - (second >> shift & 255)) for shift in (16, 8, 0))
+    return np.asarray(np.maximum(np.maximum(red, green), blue))
+
+
+def count_values(values: NDArray[Any]) -> dict[int, int]:
+    """Count the voxels of each value. A label map has long runs of one value, so only their starts are sorted."""
+    flat = values.ravel(order="K")
+    counts: dict[int, int] = {}
+    for start in range(0, flat.size, _CHUNK_VOXELS):
+        chunk = flat[start : start + _CHUNK_VOXELS]
+        starts = np.append(0, np.flatnonzero(chunk[1:] != chunk[:-1]) + 1)
+        distinct, positions = np.unique(chunk[starts], return_inverse=True)
+        totals = np.bincount(positions, np.diff(starts, append=chunk.size))
+        for value, total in zip(map(int, distinct), map(int, totals), strict=True):
+            counts[value] = counts.get(value, 0) + total
+    return counts
+
+
+def distinct_values(values: NDArray[Any]) -> frozenset[int]:
+    """Return the values of a label map."""
+    return frozenset(count_values(values))
+
+
+def is_almost_black_and_white(values: NDArray[Any]) -> bool:
+    """Return whether an 8-bit picture is a mask of 0 and 255 that was compressed or resized."""
+    if values.dtype != np.uint8 or values.size > _MOST_PIXELS:
+        return False
+    counts = np.bincount(values.ravel(order="K"), minlength=256)
+    dark, bright = counts[:64], counts[64:]
+    is_blurred = np.count_nonzero(counts) > _MOST_EXACT_VALUES and bright[:-1].any()
+    return bool(is_blurred and dark[:24].sum() >= 0.85 * dark.sum() and bright[-48:].sum() >= 0.7 * bright.sum())
+
+
+def _rounded(values: NDArray[Any]) -> NDArray[Any]:
+    rounded: NDArray[Any] = np.rint(values.astype(np.float32)).clip(0, MOST_LABELS - 1)
+    is_odd = ~(np.abs(values - rounded) <= _TOLERANCE)
+    if is_odd.any():
+        odd = ", ".join(f"{value:g}" for value in np.unique(values[is_odd])[:3])
+        raise unreadable(
+            f"a label map holds {odd}; labels are whole numbers from 0 to {MOST_LABELS - 1}, so resample them with "
+            "nearest neighbours"
+        )
+    return rounded
