@@ -49,6 +49,15 @@ class Grid:
         """Whether `to_ras` changes the first two axes: those of a CT slice, but not of a picture or a radiograph."""
         return not np.allclose(self.ras_affine[:3, :2], self.affine[:3, :2])
 
+    @property
+    def has_position(self) -> bool:
+        """Whether the header contains the position of the voxels."""
+        header = self.header
+        if header is not None and not (header["sform_code"] or header["qform_code"]):
+            return False
+        # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
+        return not np.allclose(np.abs(self.affine), np.eye(4))
+
     def to_ras(self, values: NDArray[Any]) -> NDArray[Any]:
         """Return a view on the closest RAS axes. A single slice has Z = 1, whatever its plane."""
         return np.asarray(_orientations.apply_orientation(values, self._orientation()))

@@ -70,11 +70,7 @@ class ImageFile:
     @property
     def has_position(self) -> bool:
         """Whether the header contains the position of the voxels."""
-        header = self.grid.header
-        if header is not None and not (header["sform_code"] or header["qform_code"]):
-            return False
-        # Without a position, nibabel writes the identity and SimpleITK diag(-1, -1, 1).
-        return not np.allclose(np.abs(self.grid.affine), np.eye(4))
+        return self.grid.has_position
 
 
 def unreadable(detail: str) -> RefusedError:

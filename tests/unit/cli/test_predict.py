@@ -148,6 +148,20 @@ def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
     assert "warning: no result for 1 file in a format that is not read: photo.webp" in printed.err
 
 
+def test_a_scan_that_is_only_named_like_a_mask_gets_a_result(run, tmp_path):
+    image, mask = models.draw()
+    for name, content in {"with_mask": image, "before_segmentation": image, "a_mask": mask}.items():
+        folders.save(tmp_path / f"scans/{name}.nii.gz", content, models.AFFINE)
+    assert predict(run, "scans", "--out=out") == 0
+    assert {row["case"] for row in table(tmp_path / "out")} == {"a", "with_mask", "before_segmentation"}
+
+
+def test_a_time_series_is_refused_with_a_remedy_that_needs_no_other_model(run, tmp_path):
+    folders.save(tmp_path / "cine.nii.gz", np.stack([models.draw()[0]] * 5, axis=-1), models.AFFINE)
+    assert predict(run, "cine.nii.gz", "--out=out") == 1
+    assert "each time point as a file" in table(tmp_path / "out")[0]["note"]
+
+
 def test_organs_that_cover_each_other_get_a_warning(run, capsys):
     assert predict(run, "scans", "--out=out") == 0
     assert "cover much of spleen, Liver_lobe in" in capsys.readouterr().err

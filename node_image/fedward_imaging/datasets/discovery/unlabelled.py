@@ -12,6 +12,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.discovery.pairing import without_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
@@ -160,10 +161,27 @@ def without_unpacked(found: Sequence[Path]) -> list[Path]:
 def _images_in(folder: Path) -> list[Path]:
     files, _ = walk(folder)
     images = without_masks(folder, scan_files(folder, files))
+    images += _scans_named_like_masks(folder, files, images)
     if not images:
         detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
     return images
+
+
+def _scans_named_like_masks(folder: Path, files: Sequence[Path], scans: Sequence[Path]) -> list[Path]:
+    """Return files such as with_mask.nii.gz whose values are those of a scan."""
+    stems = tuple(stem_of(path.name) for path in scans)
+    found = []
+    for path in files:
+        ending = ending_of(path.name)
+        is_beside_scans = _LABEL_FOLDERS.isdisjoint(map(str.lower, folders_of(folder, path)))
+        # A mask that was compressed or smoothed has as many values as the picture that it is named after.
+        is_of_a_picture = ending in PICTURES and path.name.startswith(stems)
+        if ending and is_label_file(path) and is_beside_scans and not is_of_a_picture:
+            content = content_of(path)
+            if content is not None and content.values is None:
+                found.append(path)
+    return found
 
 
 def _split_name(path: Path, channels: Sequence[str]) -> tuple[Path, int | str | None]:
