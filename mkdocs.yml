@@ -15,6 +15,7 @@ nav:
       - On a cluster: tutorial-cluster.md
   - Scans:
       - Data: data.md
+      - Label values and colours: label-values.md
       - Import DICOM: dicom.md
       - Check and split data: data-check.md
   - Training:

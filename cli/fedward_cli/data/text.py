@@ -13,13 +13,13 @@ from fedward_cli.errors import visible as visible
 from fedward_imaging.datasets.discovery.account import Account, Role
 from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey
+from fedward_imaging.survey.edges import AXES
 from fedward_protocol.datasets.comparison import RESAMPLE, listed, per_axis
 from fedward_protocol.datasets.statistics import Statistics
 
 _WIDTH = 100
 _INDENT = 12
 _MOST_OF_A_CODE = 4
-_AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
 
 
 def check_text(report: Report) -> str:
@@ -124,7 +124,7 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
         classes = ", ".join(f"{each.name} ({each.cases})" for each in target.classes)
         yield _row("target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}")
     if statistics.sided_axes:
-        axes = ", ".join(_AXES[dimensions][axis] for axis in statistics.sided_axes)
+        axes = ", ".join(AXES[dimensions][axis] for axis in statistics.sided_axes)
         yield _row("sides", f"labels keep their order {axes}")
 
 

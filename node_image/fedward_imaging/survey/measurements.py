@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from enum import Enum, auto
 
 import numpy as np
 from numpy.typing import NDArray
 from scipy import ndimage
 
+from fedward_imaging.boxes import Box
 from fedward_imaging.components import components
 from fedward_imaging.datasets.dataset import MOST_LABELS, Scan
 from fedward_imaging.datasets.voxels.contacts import have_overlap
+from fedward_imaging.survey.copied_channels import equal_channels
+from fedward_imaging.survey.drawings import Drawing, blank_slices, measure_drawing
+from fedward_imaging.survey.edges import Edges, measure_edges
 from fedward_imaging.survey.resolution import kept_dice
 
 _SAMPLE = 200_000
@@ -88,6 +92,9 @@ class Measurement:
         centres: mean position of each label (labels, 3).
         spreads: standard deviation of its position (labels, 3).
         shapes: of each label; None where the scan lacks it.
+        drawings: of the labels to learn that the scan has.
+        edges: None if there are no labels to learn.
+        equal_channels: pairs of their positions.
     """
 
     spacing: tuple[float, ...]
@@ -99,6 +106,9 @@ class Measurement:
     centres: NDArray[np.float32]
     spreads: NDArray[np.float32]
     shapes: tuple[Shape | None, ...] = ()
+    drawings: Mapping[str, Drawing] = field(default_factory=dict)
+    edges: Edges | None = None
+    equal_channels: tuple[tuple[int, int], ...] = ()
 
 
 def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles: int) -> Measurement:
@@ -118,6 +128,8 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
     divisor = np.maximum(moments[:, 0], 1)
     centres = moments[:, 1] / divisor
     variances = np.maximum(moments[:, 2] / divisor - centres**2, 0)
+    places = _places(scan, labels)
+    blanks = blank_slices(scan.image) if places else []
     return Measurement(
         spacing=tuple(spacing[:dimensions].tolist()),
         extent=tuple((box * spacing)[:dimensions].tolist()),
@@ -127,7 +139,10 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         voxels=moments[:, 0, 0].astype(np.float32),
         centres=(centres * spacing).astype(np.float32),
         spreads=(np.sqrt(variances) * spacing).astype(np.float32),
-        shapes=_shapes(scan, labels, spacing[:dimensions]),
+        shapes=tuple(_shape(scan, *places[name], spacing[:dimensions]) if name in places else None for name in labels),
+        drawings={name: measure_drawing(scan, *places[name], blanks) for name in targets if name in places},
+        edges=measure_edges(scan.image, foreground) if targets else None,
+        equal_channels=equal_channels(scan.image),
     )
 
 
@@ -164,21 +179,21 @@ def _moments(scan: Scan, labels: Sequence[str]) -> NDArray[np.float64]:
     return moments
 
 
-def _shapes(scan: Scan, labels: Sequence[str], spacing: NDArray[np.float64]) -> tuple[Shape | None, ...]:
+def _places(scan: Scan, labels: Sequence[str]) -> dict[str, tuple[list[int], Box]]:
+    """Return the values and the bounding box of each label that a scan has."""
     boxes = {value: box for value, box in enumerate(ndimage.find_objects(scan.labels), 1) if box is not None}
-    shapes: list[Shape | None] = []
+    places = {}
     for name in labels:
-        values = sorted(boxes.keys() & scan.legend.get(name, ()))
-        if not values:
-            shapes.append(None)
-            continue
-        edges = zip(*(boxes[value] for value in values), strict=True)
-        box = tuple(slice(min(each.start for each in axis), max(each.stop for each in axis)) for axis in edges)
-        shapes.append(_shape(np.isin(scan.labels[box], values), [side.start for side in box], spacing))
-    return tuple(shapes)
+        if values := sorted(boxes.keys() & scan.legend.get(name, ())):
+            edges = zip(*(boxes[value] for value in values), strict=True)
+            box = tuple(slice(min(each.start for each in axis), max(each.stop for each in axis)) for axis in edges)
+            places[name] = values, box
+    return places
 
 
-def _shape(mask: NDArray[np.bool_], corner: Sequence[int], spacing: NDArray[np.float64]) -> Shape:
+def _shape(scan: Scan, values: Sequence[int], box: Box, spacing: NDArray[np.float64]) -> Shape:
+    mask = np.isin(scan.labels[box], values)
+    corner = [side.start for side in box]
     numbered, sizes = components(mask)
     lengths = []
     plane = np.argsort(spacing, kind="stable")[:2].tolist()

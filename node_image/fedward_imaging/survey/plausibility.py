@@ -10,6 +10,8 @@ import numpy as np
 
 from fedward_imaging.datasets.cases import Notice, notice_about
 from fedward_imaging.datasets.discovery.layouts import Folder, is_ct
+from fedward_imaging.survey.copied_channels import describe_copies
+from fedward_imaging.survey.mask_faults import mask_faults
 from fedward_imaging.survey.measurements import Channel, Measurement, Scale
 from fedward_imaging.survey.statistics import MeasuredCase, lies_before, percentile
 from fedward_protocol.datasets.comparison import RESAMPLE, SPACING_RATIO, listed, per_axis
@@ -39,9 +41,11 @@ def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str],
     if not cases:
         return []
     notices = [notice for index, name in enumerate(channels) for notice in _intensities(name, index, cases)]
+    notices += _copied_channels(channels, cases)
     if folder.has_masks:
         notices += _labels(folder, targets, cases)
         notices += _coverage(cases)
+        notices += mask_faults(targets, channels, cases)
         notices += _spacing(cases)
     notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
@@ -76,6 +80,13 @@ def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
             "Name the channel CT, or set training.normalization to a window; if only some scans are CT, check them."
         )
         yield from _about(scales[Scale.HOUNSFIELD], NoticeCode.CT_NOT_DECLARED, message, remedy)
+
+
+def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
+    copies = [describe_copies(channels, case.measurement.equal_channels) for case in cases]
+    message = listed(sorted(set().union(*copies)), separator=", or ")
+    remedy = "Export the missing sequence. If there is none, remove these cases, or leave it out of data.modalities."
+    yield from _about(list(compress(cases, copies)), NoticeCode.CHANNEL_COPIED, message, remedy)
 
 
 def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[Notice]:

@@ -10,6 +10,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.discovery.layouts import is_ct, wanted_channels
 from fedward_imaging.datasets.voxels.colours import colour_index
+from fedward_imaging.survey.copied_channels import describe_copies, equal_channels
 from fedward_imaging.survey.measurements import Scale, scale_of
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
@@ -77,15 +78,13 @@ def _misses_window(values: NDArray[np.float32], window: Normalization) -> bool:
 
 
 def _repeated_channels(names: Sequence[str], image: NDArray[np.float32]) -> Iterator[str]:
-    varying = [index for index, values in enumerate(image) if values.min() < values.max()]
-    equal = [(one, other) for one, other in combinations(varying, 2) if np.array_equal(image[one], image[other])]
+    equal = equal_channels(image)
     colours = {index for index, name in enumerate(names) if colour_index(name) is not None}
     colour_pairs = set(combinations(sorted(colours), 2))
     if colour_pairs and colour_pairs <= set(equal):
         yield "the picture is grey, but the model takes colours; give the original in colour"
-    for one, other in equal:
-        if (one, other) not in colour_pairs:  # a stain or a tint may leave two colours equal
-            yield f"channels {names[one]} and {names[other]} are the same image; give each its own file"
+    for copies in describe_copies(names, equal):
+        yield f"{copies}; give each its own file"
 
 
 def _spacing(shape: tuple[int, ...], spacing: NDArray[np.float64], plan: Plan) -> Iterator[str]:

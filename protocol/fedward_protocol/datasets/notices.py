@@ -28,6 +28,12 @@ class NoticeCode(StrEnum):
     CHANNELS_ASSUMED = "ChannelsAssumed"
     STRAY_PIXELS = "StrayPixels"
     PALETTES_DIFFER = "PalettesDiffer"
+    CHANNEL_COPIED = "ChannelCopied"
+    LABEL_ON_BLANK = "LabelOnBlank"
+    LABEL_INTENSITY_UNUSUAL = "LabelIntensityUnusual"
+    SLICES_SKIPPED = "SlicesSkipped"
+    OUTLINES_UNFILLED = "OutlinesUnfilled"
+    MASKS_MISPLACED = "MasksMisplaced"
 
     # Found in the opt-outs. An inspection reports them apart from the warnings that can be shared.
     OPT_OUT_UNKNOWN = "OptOutUnknown"

@@ -1,0 +1,101 @@
+"""Measure how one label lies on its scan, for the warnings about masks that need no model."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import ndimage
+
+from fedward_imaging.boxes import Box
+from fedward_imaging.components import components
+from fedward_imaging.datasets.cases import IGNORE
+from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_imaging.slice_gaps import skipped_slices_axis
+
+_RIM = 3
+"""Voxels around a label with which it is compared."""
+_SAMPLE = 5000
+_FEWEST_VOXELS = 30
+_ENCLOSED_BY_THIN_LINE = 1.5
+_ENCLOSED_BY_ANY_LINE = 10
+"""An outline encloses this many times its own area. A wall, such as that of the heart, encloses less."""
+
+
+@dataclass(frozen=True, slots=True)
+class Drawing:
+    """One label of a scan.
+
+    Attributes:
+        blank_share: of its voxels, in slices that have one value throughout.
+        skips_slices: it has repeated empty slices between drawn ones.
+        is_outline: it is a closed line around unlabelled voxels.
+        medians: its intensity in each channel; none if it is tiny.
+        contrasts: likewise, the chance that one of its voxels is brighter than one around it.
+    """
+
+    blank_share: float
+    skips_slices: bool
+    is_outline: bool
+    medians: tuple[float, ...]
+    contrasts: tuple[float, ...]
+
+
+def blank_slices(image: NDArray[np.float32]) -> list[NDArray[np.bool_]]:
+    """Return along each axis whether a slice has one value in every channel of (channels, X, Y, Z)."""
+    others = [(2, 3), (1, 3), (1, 2)]
+    blanks = [(image.min(axis=axes) == image.max(axis=axes)).all(axis=0) for axes in others]
+    # A scan that is blank throughout has a warning of its own.
+    return [is_blank & ~is_blank.all() for is_blank in blanks]
+
+
+def measure_drawing(scan: Scan, values: Sequence[int], box: Box, blanks: Sequence[NDArray[np.bool_]]) -> Drawing:
+    """Measure the label that has these values and lies in this box; `blanks` are the scan's `blank_slices`."""
+    box = tuple(slice(max(side.start - _RIM, 0), side.stop + _RIM) for side in box)
+    mask = np.isin(scan.labels[box], values)
+    voxels = int(np.count_nonzero(mask))
+    in_blanks = max(int(mask.compress(blanks[axis][box[axis]], axis).sum()) for axis in range(3))
+    rim = ndimage.maximum_filter(mask, 2 * _RIM + 1) & ~mask
+    is_measurable = voxels >= _FEWEST_VOXELS and rim.any()
+    samples = [(_some(channel[box][mask]), _some(channel[box][rim])) for channel in scan.image if is_measurable]
+    is_ignored = np.isin(scan.labels[box], list(scan.legend.get(IGNORE, ())))
+    return Drawing(
+        blank_share=in_blanks / voxels,
+        skips_slices=all(skipped_slices_axis(each) is not None for each in (mask, mask | is_ignored)),
+        is_outline=_is_outline(mask, scan.labels[box]),
+        medians=tuple(float(inside[len(inside) // 2]) for inside, _ in samples),
+        contrasts=tuple(_chance_of_brighter(inside, around) for inside, around in samples),
+    )
+
+
+def _some(values: NDArray[np.float32]) -> NDArray[np.float32]:
+    return np.sort(values[:: 1 + len(values) // _SAMPLE])
+
+
+def _chance_of_brighter(inside: NDArray[np.float32], around: NDArray[np.float32]) -> float:
+    """Ranks do not depend on the scale of a scan, which differs widely in MRI."""
+    ranks = np.searchsorted(around, inside, "left") + np.searchsorted(around, inside, "right")
+    return float(ranks.mean() / 2 / len(around))
+
+
+def _is_outline(mask: NDArray[np.bool_], labels: NDArray[np.uint16]) -> bool:
+    """Judge three slices along each axis; most of those along one must show an outline."""
+    for axis in [2] if mask.shape[2] == 1 else range(3):
+        slices, label_slices = np.moveaxis(mask, axis, 0), np.moveaxis(labels, axis, 0)
+        drawn = np.flatnonzero(slices.any(axis=(1, 2)))
+        chosen = {drawn[len(drawn) * quarter // 4] for quarter in (1, 2, 3)}
+        if 2 * sum(_is_closed_line(slices[index], label_slices[index]) for index in chosen) > len(chosen):
+            return True
+    return False
+
+
+def _is_closed_line(mask: NDArray[np.bool_], labels: NDArray[np.uint16]) -> bool:
+    spaces, count = ndimage.label(~np.pad(mask, 1))  # the first is the outside
+    enclosed = np.count_nonzero((spaces[1:-1, 1:-1] > 1) & (labels == 0)) / np.count_nonzero(mask)
+    if enclosed < _ENCLOSED_BY_THIN_LINE:
+        return False
+    is_network = count - 1 > 2 * len(components(mask)[1])  # such as vessels or membranes
+    is_thin = not ndimage.minimum_filter(mask, 3, mode="constant").any()
+    return not is_network and bool(is_thin or enclosed >= _ENCLOSED_BY_ANY_LINE)

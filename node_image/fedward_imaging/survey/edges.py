@@ -1,0 +1,86 @@
+"""Test whether a site's masks would follow the edges in its scans better if they were assigned or turned otherwise."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from scipy import special
+
+_PICTURE_GRID = (32, 32, 1)
+_VOLUME_GRID = (20, 20, 20)
+_SAMPLES_IN_CELL = 4
+"""Along each axis."""
+_FEWEST_PATIENTS = 8
+_MOST_CASES = 500
+_CHANCE = 1e-4
+"""Of a false alarm for each alternative, even if the scans show nothing of what is labelled."""
+
+AXES = {2: ("left-right", "top-bottom"), 3: ("left-right", "front-back", "foot-head")}
+
+_Maps = NDArray[np.float32]
+
+
+@dataclass(frozen=True, slots=True)
+class Edges:
+    """The strength of the edges in a scan and in its labels, on a coarse grid."""
+
+    scan: NDArray[np.uint8]
+    labels: NDArray[np.uint8]
+
+
+def measure_edges(image: NDArray[np.float32], foreground: NDArray[np.bool_]) -> Edges:
+    """Reduce a scan (channels, X, Y, Z) and its labelled voxels to a few kilobytes."""
+    in_scan = np.mean([_strength(channel) for channel in image], axis=0)
+    return Edges(in_scan.astype(np.uint8), _strength(foreground).astype(np.uint8))
+
+
+def better_fit(edges: Sequence[Edges], patients: Sequence[str]) -> str | None:
+    """Return in words how the masks fit far better than they do now, or None. Cases are in the order of their names."""
+    _, groups = np.unique(patients[:_MOST_CASES], return_inverse=True)
+    sizes = np.bincount(groups)
+    if len(sizes) < _FEWEST_PATIENTS:
+        return None
+    scans = _peculiar([each.scan for each in edges[:_MOST_CASES]])
+    masks = _peculiar([each.labels for each in edges[:_MOST_CASES]])
+    limit = special.stdtrit(len(sizes) - 1, 1 - _CHANCE)
+    found = {}
+    for words, changed in _alternatives(masks):
+        gains = np.bincount(groups, (scans * (changed - masks)).sum(axis=(1, 2, 3))) / sizes
+        if gains.mean() > limit * gains.std(ddof=1) / np.sqrt(len(gains)) + 1e-3:  # a paired t-test, beyond rounding
+            found[words] = float(gains.mean())
+    return max(found, key=found.__getitem__, default=None)
+
+
+def _alternatives(masks: _Maps) -> Iterator[tuple[str, _Maps]]:
+    yield "each belonged to the next case", np.roll(masks, 1, axis=0)
+    yield "each belonged to the previous case", np.roll(masks, -1, axis=0)
+    for axis, name in enumerate(AXES[2 if masks.shape[3] == 1 else 3], 1):
+        yield f"they were mirrored {name}", np.flip(masks, axis)
+    yield "they were turned by 180 degrees", np.flip(masks, (1, 2))
+    yield "their rows and columns changed places", masks.swapaxes(1, 2)
+
+
+def _strength(values: NDArray[Any]) -> NDArray[np.float64]:
+    """Return the magnitude of the gradient on the grid, from 0 to 255."""
+    grid = _PICTURE_GRID if values.shape[2] == 1 else _VOLUME_GRID
+    counts = [cells * _SAMPLES_IN_CELL if cells > 1 else 1 for cells in grid]
+    places = [
+        (2 * np.arange(count) + 1) * size // (2 * count) for count, size in zip(counts, values.shape, strict=True)
+    ]
+    in_cells = [length for cells, count in zip(grid, counts, strict=True) for length in (cells, count // cells)]
+    coarse = values[np.ix_(*places)].reshape(in_cells).mean(axis=(1, 3, 5), dtype=np.float64)
+    strength = np.linalg.norm(np.gradient(coarse.squeeze()), axis=0).reshape(grid)
+    return np.asarray(255 * strength / (strength.max() or 1))
+
+
+def _peculiar(maps: Sequence[NDArray[np.uint8]]) -> _Maps:
+    """Scale to length 1 what each map has beyond the mean. A frame or a skull is in all, and would fit any mask."""
+    stack = np.array(maps, np.float32)
+    stack -= stack.mean(axis=0)
+    stack -= stack.mean(axis=(1, 2, 3), keepdims=True)
+    lengths = np.sqrt(np.square(stack).sum(axis=(1, 2, 3), keepdims=True))
+    return np.asarray(stack / np.maximum(lengths, 1))

@@ -1,0 +1,107 @@
+"""Warn of masks that do not fit their scans, as far as that shows without a model."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import compress
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.cases import Notice, notice_about
+from fedward_imaging.datasets.names import is_ct
+from fedward_imaging.survey.drawings import Drawing
+from fedward_imaging.survey.edges import better_fit
+from fedward_imaging.survey.statistics import MeasuredCase
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+
+_MOST_IN_BLANKS = 0.1
+_FEWEST_TO_COMPARE = 8
+_DEVIATIONS = 6
+"""Standard deviations, estimated from the median one, by which a case must differ from the median case."""
+_RELIABLE_CONTRAST = 0.4
+"""Beyond 0.5, in the median case. A label with less, such as a lesion in ultrasound, may rightly have none."""
+_FAINT_CONTRAST = 0.15
+_LEAST_HOUNSFIELD = 150
+"""A contrast agent changes most organs by less."""
+_LOOK = "Look at these cases with fedward data check --html."
+
+_Drawn = Sequence[tuple[MeasuredCase, Drawing]]
+
+
+def mask_faults(labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]) -> Iterator[Notice]:
+    """Check the labels that are to be learnt, in cases that are in the order of their names."""
+    drawn = {
+        label: [(case, case.measurement.drawings[label]) for case in cases if label in case.measurement.drawings]
+        for label in labels
+    }
+
+    def where(has_fault: Callable[[Drawing], bool]) -> dict[str, list[str]]:
+        return {label: [case.name for case, drawing in own if has_fault(drawing)] for label, own in drawn.items()}
+
+    yield from _about(
+        where(lambda drawing: drawing.blank_share > _MOST_IN_BLANKS),
+        NoticeCode.LABEL_ON_BLANK,
+        "over a tenth of a label lies in slices, rows or columns where the scan is blank",
+        f"{_LOOK} The scan may be incomplete, or the mask shifted or reversed.",
+    )
+    yield from _about(
+        where(lambda drawing: drawing.skips_slices),
+        NoticeCode.SLICES_SKIPPED,
+        "a label has empty slices between drawn ones, where the model would learn to miss it",
+        'Interpolate between the slices in the annotation tool, or give the undrawn slices the label "ignore".',
+    )
+    yield from _about(
+        where(lambda drawing: drawing.is_outline),
+        NoticeCode.OUTLINES_UNFILLED,
+        "a label is a thin closed outline, so the model would learn the line and not what it encloses",
+        "Outlines are usually meant to be filled. Unless the label is a thin wall, export filled masks.",
+    )
+    yield from _about(
+        {label: _unusual(own, channels) for label, own in drawn.items()},
+        NoticeCode.LABEL_INTENSITY_UNUSUAL,
+        "a label covers quite other intensities than in the other cases",
+        f"{_LOOK} The mask may be mirrored, shifted or another scan's, or the finding may be unusual.",
+    )
+    edges = [case.measurement.edges for case in cases if case.measurement.edges]
+    if edges and (change := better_fit(edges, [case.patient for case in cases])):
+        message = f"the masks do not fit their scans, and would follow their edges better if {change}"
+        remedy = f"{_LOOK} If so, correct the export of the masks."
+        yield from notice_about([case.name for case in cases], NoticeCode.MASKS_MISPLACED, message, remedy)
+
+
+def _about(cases: Mapping[str, list[str]], code: NoticeCode, message: str, remedy: str) -> tuple[Notice, ...]:
+    labels = [label for label, names in cases.items() if names]
+    return notice_about(sorted(set().union(*cases.values())), code, f"{message}: {listed(labels)}", remedy)
+
+
+def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:
+    """Return the cases in which a label has lost its usual contrast, or has other Hounsfield units."""
+    drawn = [(case, drawing) for case, drawing in drawn if drawing.medians and drawing.blank_share <= _MOST_IN_BLANKS]
+    if len(drawn) < _FEWEST_TO_COMPARE:
+        return []
+    is_unusual = _has_lost_contrast(np.array([drawing.contrasts for _, drawing in drawn]) - 0.5)
+    for index in (index for index, name in enumerate(channels) if is_ct(name)):
+        is_calibrated = np.array([case.measurement.channels[index].scale.fits_ct for case, _ in drawn])
+        medians = np.array([drawing.medians[index] for _, drawing in drawn])
+        if is_calibrated.sum() >= _FEWEST_TO_COMPARE:
+            is_unusual[is_calibrated] |= _is_far(medians[is_calibrated], _LEAST_HOUNSFIELD)
+    return [case.name for case, _ in compress(drawn, is_unusual)]
+
+
+def _has_lost_contrast(contrasts: NDArray[np.float64]) -> NDArray[np.bool_]:
+    """Return the cases of (cases, channels) in which a label stands out in no channel as it usually does."""
+    usual = np.median(contrasts, axis=0)
+    channel = np.abs(usual).argmax()
+    if abs(usual[channel]) < _RELIABLE_CONTRAST:
+        return np.zeros(len(contrasts), bool)
+    # A cyst is dark where other tumours are bright, but its mask still fits in another sequence.
+    is_faint = (contrasts * np.sign(usual) < _FAINT_CONTRAST).all(axis=1)
+    return np.asarray(is_faint & _is_far(contrasts[:, channel], 0))
+
+
+def _is_far(values: NDArray[np.float64], least: float) -> NDArray[np.bool_]:
+    deviations = np.abs(values - np.median(values))
+    spread = 1.4826 * float(np.median(deviations))  # for a normal distribution, this is the standard deviation
+    return np.asarray(deviations > max(least, _DEVIATIONS * spread))
