@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.io.formats import ENDINGS, SEGMENTS, ending_of
+from fedward_imaging.io.formats import ENDINGS, SEGMENTS, ending_of, same_format
 from fedward_protocol.reasons import Reason, RefusedError
 
 _OTHER_ENDINGS = (".dcm", ".img", ".npy", ".npz", ".h5", ".zip")
@@ -79,3 +79,14 @@ def count_kinds(files: Iterable[Path]) -> str:
         for path in files
     )
     return ", ".join(f"{count} {kind} files" for kind, count in counts.most_common()) or "no files"
+
+
+def without_unpacked(found: Sequence[Path]) -> list[Path]:
+    """Leave out files such as CASE.nii beside CASE.nii.gz."""
+    unpacked = {
+        path
+        for first, *others in versions(found)
+        for path in others
+        if same_format(ending_of(path.name), ending_of(first.name))
+    }
+    return [path for path in found if path not in unpacked]

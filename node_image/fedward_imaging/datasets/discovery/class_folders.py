@@ -6,16 +6,15 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from functools import lru_cache
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, OF_IMAGES, are_parts
-from fedward_imaging.datasets.splits.split_files import side_named, side_within
+from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_parts
+from fedward_imaging.datasets.splits.split_names import OF_IMAGES, is_container, side_within
 from fedward_imaging.datasets.tables.columns import class_in
-from fedward_imaging.datasets.words import differ_only_in_numbers, folder_words, folders_of
+from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of
 from fedward_protocol.datasets.classes import class_name
 
 _UNLABELLED = re.compile(r"unlabell?ed", re.IGNORECASE)
@@ -45,7 +44,7 @@ def with_folder_classes(
         next(filter(None, (_side_of(name) for name in path if class_name(name) not in declared)), None)
         for path in paths
     ]
-    paths = [[name for name in path if class_name(name) in declared or not _is_container(name)] for path in paths]
+    paths = [[name for name in path if class_name(name) in declared or not is_container(name)] for path in paths]
     if declared:
         levels = [
             next((level for level, name in enumerate(path) if class_name(name) in declared), len(path))
@@ -73,16 +72,8 @@ def with_folder_classes(
     return cases
 
 
-@lru_cache(maxsize=4096)
-def _is_container(name: str) -> bool:
-    """Return whether a folder's name says only that it holds images, or those of a side, as train_images does."""
-    words = folder_words(name)
-    is_plain = all(side_named(word) or OF_IMAGES.fullmatch(word) or word == "set" for word in words)
-    return bool(side_named(name) or OF_IMAGES.fullmatch(name) or (len(words) > 1 and is_plain))
-
-
 def _side_of(name: str) -> str | None:
-    return side_within(name) if _is_container(name) and not OF_IMAGES.fullmatch(name) else None
+    return side_within(name) if is_container(name) and not OF_IMAGES.fullmatch(name) else None
 
 
 def _without_outer_folders(

@@ -20,13 +20,14 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     guess_channels,
     named_path,
     scan_files,
-    without_unpacked,
 )
+from fedward_imaging.datasets.files import without_unpacked
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.patient_folders import patient_level, with_folder_patients
 from fedward_imaging.datasets.splits.patients import shared_folder_notices, with_common_patients
-from fedward_imaging.datasets.splits.split_files import folder_side, with_folder_sides, with_open_validation
+from fedward_imaging.datasets.splits.split_files import with_folder_sides, with_open_validation
+from fedward_imaging.datasets.splits.split_names import folder_side
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError
 from fedward_imaging.datasets.tables.other_tables import (
     check_declared_columns,

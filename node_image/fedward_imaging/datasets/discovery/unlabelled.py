@@ -15,12 +15,12 @@ from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.discovery.pairing import without_masks
-from fedward_imaging.datasets.files import count_kinds, names_by_path, versions, walk
+from fedward_imaging.datasets.files import count_kinds, names_by_path, walk, without_unpacked
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.datasets.words import folders_of, mentions
-from fedward_imaging.io.formats import PICTURES, ending_of, same_format
+from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -145,17 +145,6 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
         else:
             found.append(given.parent.resolve() / given.name)
     return without_unpacked(list(dict.fromkeys(found)))
-
-
-def without_unpacked(found: Sequence[Path]) -> list[Path]:
-    """Leave out files such as CASE.nii beside CASE.nii.gz."""
-    unpacked = {
-        path
-        for first, *others in versions(found)
-        for path in others
-        if same_format(ending_of(path.name), ending_of(first.name))
-    }
-    return [path for path in found if path not in unpacked]
 
 
 def _images_in(folder: Path) -> list[Path]:

@@ -9,11 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.splits.split_names import OF_IMAGES
 from fedward_imaging.datasets.tables.columns import PERHAPS_SPLIT
 from fedward_imaging.datasets.words import Words, folder_words, folders_of, pieces_of
 from fedward_protocol.datasets.classes import class_name
-
-OF_IMAGES = re.compile(r"(images?|imgs?|scans?|pictures?|volumes?|data|dataset)(tr|ts|va)?", re.IGNORECASE)
 
 _FEWEST_PATIENTS = 3
 MANY_PATIENTS = 10

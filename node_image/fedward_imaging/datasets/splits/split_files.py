@@ -7,7 +7,6 @@ import os
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +14,9 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALID
 from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
-from fedward_imaging.datasets.words import folder_words, folders_of, pieces_of
+from fedward_imaging.datasets.splits.split_names import folder_side
+from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
-from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -28,34 +27,8 @@ _TABLE = "meta.csv"
 SPLIT_FILES = (SPLIT, _FOLDS, _TABLE)
 _TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
 _LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
-_SIDE_NAMES = {
-    TRAINING: re.compile("train(ing)?(set)?"),
-    VALIDATION: re.compile("val(id(ate|ating|ation)?)?(set)?"),
-    TEST: re.compile("test(ing)?(set)?"),
-}
-_SHORT_SIDES = {"tr": TRAINING, "va": VALIDATION, "ts": TEST}
 _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
-
-
-def side_named(name: str) -> str | None:
-    """Return the side that a cell or a folder is named after, such as "Train" or "val"."""
-    return next((side for side, pattern in _SIDE_NAMES.items() if pattern.fullmatch(caseless(name))), None)
-
-
-@lru_cache(maxsize=4096)
-def side_within(name: str) -> str | None:
-    """Return the side that one word of a name stands for, as in train_images or "Test Set"."""
-    words = [piece for word in folder_words(name) for piece in pieces_of(word)]
-    sides = set(filter(None, map(side_named, words)))
-    if len(words) == 2 and words[0] == "images":  # nnU-Net's imagesTr
-        sides |= {side for short, side in _SHORT_SIDES.items() if words[1] == short}
-    return sides.pop() if len(sides) == 1 else None
-
-
-def folder_side(folders: Sequence[str]) -> str | None:
-    """Return the side of the innermost folder that is named after one."""
-    return next(filter(None, map(side_within, reversed(folders))), None)
 
 
 def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.cases import TEST, Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
-from fedward_imaging.datasets.splits.split_files import folder_side, side_named, side_within
+from fedward_imaging.datasets.splits.split_names import folder_side, side_named, side_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table, read_table

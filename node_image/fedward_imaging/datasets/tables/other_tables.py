@@ -13,7 +13,8 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.split_files import SPLIT, side_within
+from fedward_imaging.datasets.splits.split_files import SPLIT
+from fedward_imaging.datasets.splits.split_names import side_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex

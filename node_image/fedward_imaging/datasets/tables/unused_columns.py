@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.split_files import side_within
+from fedward_imaging.datasets.splits.split_names import side_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
