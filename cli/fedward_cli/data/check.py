@@ -11,7 +11,7 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.refusals import descriptions_for, explain
 from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
@@ -66,7 +66,8 @@ def check_folders(
         except RefusedError as refused:
             message, _, advice = explain(refused).partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"
-            surveys[folder] = Survey(Inspection(), None, [], [Notice(refused.reason, 0, message, remedy, ())])
+            problem = Notice(refused.reason, 0, message, remedy, setting=descriptions_for(refused))
+            surveys[folder] = Survey(Inspection(), None, [], [problem])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
     # A column that lists findings has become a target for each.
     names = {class_name(target.name): target.name for each in statistics.values() for target in each.targets}

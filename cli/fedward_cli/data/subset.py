@@ -14,19 +14,22 @@ from typing import Any
 
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
-from fedward_imaging.datasets.cases import LISTED_FORMATS, TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TRAINING, VALIDATION, Case, Folder
 from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
+from fedward_imaging.datasets.discovery.case_tables import rows_of
 from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.pairs import PAIRS_FORMAT
 from fedward_imaging.datasets.legend.declared import declaration_of
+from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.spreadsheets import copied_csv
 
 _CREDITS = re.compile(r"licen[cs]e|readme|citation|copying|notice|credits|authors|acknowledge?ment", re.IGNORECASE)
+_CASES = "cases.csv"
 _LISTS = ("training", "validation", "val", "valid", "dataset")
 _ABOUT_CASES = (*_LISTS, "test", "testing", "numTraining", "numValidation", "numTest", "validationFold", "patients")
 _RESOLVED = ("labelTable", "splitColumn", "patientFolder")
@@ -100,11 +103,21 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
         shutil.copyfile(path, target / path.name)
     document = source.meaning | _lists(source, cases)
     document.pop("patientPattern", None)  # the map below holds its result
-    _write_json(target / DESCRIPTION, document)
+    if source.folder.case_tables:
+        (target / _CASES).write_bytes(copied_csv(rows_of(source.base, cases)).encode())
+        document = {key: value for key, value in document.items() if key not in ("scanColumn", "maskColumn")}
+        document["caseTable"] = _CASES
+    # The source has settled the patients, and the folders of a few cases could suggest others.
+    without_patient_folders = {"patientFolder": 0}
+    _write_json(target / DESCRIPTION, document | without_patient_folders)
     names = _read_back(source, cases, target)
     named = list(zip(names, cases, strict=True))
     if patients := {name: case.patient for name, case in named if case.patient}:
-        _write_json(target / DESCRIPTION, document | {"patients": patients})
+        document["patients"] = patients
+    elif "patientFolder" in source.document or grouping_folders(source.base, cases):
+        document |= without_patient_folders
+    (target / DESCRIPTION).unlink()
+    _write_json(target / DESCRIPTION, document)
     validation = [name for name, case in named if case.side == VALIDATION]
     if validation and VALIDATION not in document:
         training = [name for name, case in named if case.side != VALIDATION]

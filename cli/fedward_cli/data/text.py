@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import textwrap
 from collections import Counter
@@ -98,7 +99,8 @@ def _row(title: str, text: str) -> str:
 
 
 def _remedy(text: str) -> str:
-    return _row("remedy", text if text.endswith((".", ":")) else f"{text[:1].upper()}{text[1:]}.")
+    sentence = text if text.endswith(".") else f"{text[:1].upper()}{text[1:]}"
+    return _row("remedy", sentence if sentence.endswith((".", ":")) else f"{sentence}.")
 
 
 def _statistics(statistics: Statistics) -> Iterator[str]:
@@ -131,6 +133,13 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
 def _account(account: Account) -> Iterator[str]:
     """Show where scans, labels and split come from, and what is left aside."""
     yield _row("files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED))
+    if account.paths:
+        yield _row(
+            "paths", f"{account.sources.get('cases', 'guessed; to change them, correct this in a dataset.json')}:"
+        )
+        yield " " * _INDENT + visible(json.dumps(account.paths, ensure_ascii=False))
+    if account.example:
+        yield _row("example", "; ".join(f"{part} {text}" for part, text in account.example.items()))
     if account.columns:
         yield _row("columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items()))
     if "classes" in account.sources:
@@ -166,8 +175,8 @@ def _notices(title: str, notices: Sequence[Notice]) -> Iterator[str]:
         if notice.cases:
             yield _row("in", f"{_counted(len(notice.cases), 'case')}: {listed(notice.cases, 3)}")
         yield _remedy(notice.remedy)
-        if notice.setting:
-            yield " " * _INDENT + visible(notice.setting)
+        for line in notice.setting.splitlines():
+            yield " " * _INDENT + visible(line)
     for code, count in seen.items():
         if count > _MOST_OF_A_CODE:
             yield ""

@@ -33,7 +33,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     Raises:
         InputError: a site has no folder.
     """
-    from fedward_imaging.datasets.refusals import explain
+    from fedward_imaging.datasets.refusals import UndescribedError, explain
     from fedward_imaging.survey import survey
     from fedward_imaging.survey.brightness import compare_patterns
 
@@ -61,7 +61,9 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         except RefusedError as error:
             message = error.detail or describe(error.reason)
             warning = DataWarning(code=error.reason, sites=(site,), message=message)
-            found.findings.append(Finding(warning, hint="" if explain(error) == error.detail else explain(error)))
+            # The descriptions to paste take many lines, and the message names the command that prints them.
+            says_more = explain(error) != error.detail and not isinstance(error, UndescribedError)
+            found.findings.append(Finding(warning, hint=explain(error) if says_more else ""))
             continue
         if surveyed.account:
             say(visible(f"{site}: {surveyed.account.line()}"))

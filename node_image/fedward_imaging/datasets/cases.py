@@ -21,6 +21,8 @@ MOST_LABELS = 1 << 16
 
 LISTED_FORMATS = ("decathlon", "nnunet")
 """The layouts whose cases dataset.json defines."""
+PAIRS_FORMAT = "pairs"
+"""Scans and masks in no standard layout."""
 
 TRAINING = "training"
 VALIDATION = "validation"
@@ -34,6 +36,7 @@ class Unused(StrEnum):
 
     FORMAT = "in a format that is not read"
     NO_CASE = "of no case"
+    NO_PATTERN = "outside the patterns of dataset.json"
     NO_CLASS = "without a class"
     TEST = "for testing, without labels"
     MASK = "taken for masks"
@@ -104,6 +107,7 @@ class Case:
         lines: those of its rows in the table of labels.
         table: that table.
         aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
+        is_blank: it has no mask, and the data set declares that such a scan shows no label.
     """
 
     name: str
@@ -117,6 +121,12 @@ class Case:
     lines: tuple[int, ...] = ()
     aliases: tuple[str, ...] = ()
     table: Path | None = None
+    is_blank: bool = False
+
+    @property
+    def is_labelled(self) -> bool:
+        """Whether it has a scan with masks or classes."""
+        return bool(self.images and (self.label or self.masks or self.is_blank or self.classes))
 
     @property
     def image_files(self) -> tuple[Path, ...]:
@@ -183,9 +193,10 @@ class Folder:
         declared_targets: those that dataset.json lists.
         table: its table of labels, if that was read; the first, if there are several.
         tables: all that were read.
+        case_tables: those that list its scans and masks.
         findings: for the targets that are findings in cells that list several, the name of that column.
         is_table_chosen: by dataset.json or by its name, and not found by its content.
-        sources: for the account, where its "classes", "patients" and "split" come from, as far as it gives them.
+        sources: for the account, where its "cases", "classes", "patients" and "split" come from, if it gives them.
         columns: for the account, those of its tables by what they are read as.
         unused: for the account, the files that the reader has left aside, with the reason.
     """
@@ -215,6 +226,7 @@ class Folder:
     sources: Mapping[str, str] = field(default_factory=dict)
     columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unused: Mapping[Path, Unused] = field(default_factory=dict)
+    case_tables: tuple[Path, ...] = ()
 
     @property
     def has_masks(self) -> bool:

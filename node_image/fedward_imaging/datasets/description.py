@@ -1,4 +1,4 @@
-"""Read and validate what dataset.json declares about channels, labels and patients."""
+"""Read and validate what dataset.json declares about paths, channels, labels and patients."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.legend.declared import read_declared
 from fedward_imaging.datasets.names import distinct_channels, normal_name
+from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PathPattern, PatternError
 from fedward_imaging.io.formats import ENDINGS
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
@@ -32,6 +33,10 @@ _OPTIONAL_KEYS = (
     "validation",
     "validationFold",
     "regions_class_order",
+    "scanPath",
+    "maskPath",
+    "caseTable",
+    "maskColumn",
     "maskNames",
     "scanNames",
     "labelTable",
@@ -64,8 +69,11 @@ class Description:
         tables: the paths of the tables of labels.
         columns: the names of those for "scan", "patient" and "split".
         class_folders: the names of the folders that are classes.
-        patient_level: that of the folders that are patients, from 1.
+        patient_level: that of the folders that are patients, from 1; 0 if no folder is one.
         cell_values: for a column, or under "" for all, the class that a cell stands for; "" is unknown.
+        scan_paths, mask_paths: the patterns of their paths.
+        case_tables: the paths of the tables that list scans and masks.
+        mask_column: the name of their column of masks.
     """
 
     folder: Path
@@ -88,6 +96,24 @@ class Description:
     class_folders: tuple[str, ...] = ()
     patient_level: int | None = None
     cell_values: dict[str, dict[str, str]] = field(default_factory=dict)
+    scan_paths: tuple[PathPattern, ...] = ()
+    mask_paths: tuple[PathPattern, ...] = ()
+    case_tables: tuple[str, ...] = ()
+    mask_column: str = ""
+
+    @property
+    def lists_cases(self) -> bool:
+        """Whether patterns or a table give the files, so that nothing is guessed."""
+        return bool(self.scan_paths or self.case_tables)
+
+    @property
+    def declares_patients(self) -> bool:
+        return bool(self.patients or self.patient_pattern) or self.patient_level is not None
+
+    @property
+    def shared_placeholders(self) -> list[str]:
+        """Those whose values a mask has in common with its scan."""
+        return sorted(_placeholders(self.scan_paths) & _placeholders(self.mask_paths) - {CHANNEL})
 
 
 def invalid(detail: str) -> RefusedError:
@@ -110,7 +136,11 @@ def read_description(path: Path) -> Description:
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the field and its expected form.
     """
-    document = read_json(path, Reason.DATASET_FORMAT_UNKNOWN)
+    return parse_description(path.parent, read_json(path, Reason.DATASET_FORMAT_UNKNOWN))
+
+
+def parse_description(folder: Path, document: Any) -> Description:
+    """Read the content of a dataset.json that lies in a folder, or would. It raises as `read_description`."""
     if not isinstance(document, dict):
         raise invalid(NEEDED)
     document = {key: value for key, value in document.items() if value is not None}
@@ -120,8 +150,10 @@ def read_description(path: Path) -> Description:
         raise invalid('must give "missingMasks" as "empty" or "unusable"')
     fold = document.get("validationFold")
     labels, background = _labels(read_declared(document.get("labels", {}))[0])
-    return Description(
-        folder=path.parent,
+    columns = _columns(document)
+    mask_column = columns.pop("mask", "")
+    description = Description(
+        folder=folder,
         document=document,
         channels=_channels(document),
         labels=labels,
@@ -137,11 +169,17 @@ def read_description(path: Path) -> Description:
         mask_names=_mask_names(document.get("maskNames", {})),
         scan_names=_texts(document.get("scanNames", []), "scanNames"),
         tables=_texts(document.get("labelTable", []), "labelTable"),
-        columns=_columns(document),
+        columns=columns,
         class_folders=_texts(document.get("classFolders", []), "classFolders"),
         patient_level=_level(document.get("patientFolder")),
         cell_values=_cell_values(document.get("cellValues", {})),
+        scan_paths=_patterns(document, "scanPath", CHANNEL),
+        mask_paths=_patterns(document, "maskPath", LABEL),
+        case_tables=_texts(document.get("caseTable", []), "caseTable"),
+        mask_column=mask_column,
     )
+    _check_paths(description)
+    return description
 
 
 def whole_number(value: Any, key: str) -> int:
@@ -219,6 +257,41 @@ def _texts(declared: Any, key: str) -> tuple[str, ...]:
     return tuple(str(text).strip() for text in texts)
 
 
+def _patterns(document: dict[str, Any], key: str, placeholder: str) -> tuple[PathPattern, ...]:
+    """Read one pattern, a list of them, or either for each channel or label."""
+    if key not in document:
+        return ()
+    form = f'must give "{key}" as a pattern, a list of patterns, or {{"{placeholder.upper()}": PATTERN}}'
+    by_name = document[key] if isinstance(document[key], dict) and document[key] else {"": document[key]}
+    patterns = []
+    for name, declared in by_name.items():
+        texts = declared if isinstance(declared, list) else [declared]
+        if not texts or not all(isinstance(text, str) for text in texts):
+            raise invalid(form)
+        try:
+            patterns += [PathPattern.parse(text, {placeholder: name.strip()} if name.strip() else {}) for text in texts]
+        except PatternError as error:
+            raise invalid(f'has a "{key}" that {error}') from None
+    if len({placeholder in pattern.placeholders for pattern in patterns}) > 1:
+        raise invalid(f'gives a {placeholder} in only some patterns of "{key}"; give it in all of them')
+    return tuple(patterns)
+
+
+def _placeholders(patterns: Sequence[PathPattern]) -> set[str]:
+    return {name for pattern in patterns for name in pattern.placeholders}
+
+
+def _check_paths(description: Description) -> None:
+    if description.case_tables and (description.scan_paths or description.mask_paths):
+        raise invalid('has both a "caseTable" and patterns of paths; keep one of the two')
+    if description.mask_paths and not description.scan_paths:
+        raise invalid('has a "maskPath" without a "scanPath"; add one, such as "images/{case}.png"')
+    if LABEL in _placeholders(description.scan_paths):
+        raise invalid('has {label} in "scanPath", which only masks have; write {class} for the class of a scan')
+    if description.mask_paths and not description.shared_placeholders:
+        raise invalid('has a "scanPath" and a "maskPath" without a common placeholder; write {case} in both')
+
+
 def _mask_names(declared: Any) -> dict[str, tuple[str, ...]]:
     if not isinstance(declared, dict):
         return {"": _texts(declared, "maskNames")}
@@ -228,7 +301,8 @@ def _mask_names(declared: Any) -> dict[str, tuple[str, ...]]:
 
 
 def _columns(document: dict[str, Any]) -> dict[str, str]:
-    columns = {role: document[f"{role}Column"] for role in ("scan", "patient", "split") if f"{role}Column" in document}
+    roles = ("scan", "mask", "patient", "split")
+    columns = {role: document[f"{role}Column"] for role in roles if f"{role}Column" in document}
     for role, name in columns.items():
         if not isinstance(name, str) or not name.strip():
             raise invalid(f'must give "{role}Column" as the name of a column')
@@ -236,8 +310,8 @@ def _columns(document: dict[str, Any]) -> dict[str, str]:
 
 
 def _level(declared: Any) -> int | None:
-    if declared is not None and not re.fullmatch(r"[1-9]\d?", str(declared)):
-        raise invalid('must give "patientFolder" as a level of folders, such as 1 for those beside it')
+    if declared is not None and not re.fullmatch(r"0|[1-9]\d?", str(declared)):
+        raise invalid('must give "patientFolder" as a level of folders, such as 1 for those beside it, or 0 for none')
     return None if declared is None else int(declared)
 
 

@@ -90,3 +90,8 @@ def without_unpacked(found: Sequence[Path]) -> list[Path]:
         if same_format(ending_of(path.name), ending_of(first.name))
     }
     return [path for path in found if path not in unpacked]
+
+
+def image_files(files: Iterable[Path]) -> list[Path]:
+    """Return the images among files, without unpacked copies."""
+    return without_unpacked([path for path in files if ending_of(path.name)])

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Any
 
 from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.reasons import Reason, RefusedError
@@ -21,9 +24,53 @@ class ExplainedError(RefusedError):
         self.explanation = explanation
 
 
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """One way to read a folder, with the fields of dataset.json that describe it."""
+
+    meaning: str
+    fields: Mapping[str, Any]
+
+    def __str__(self) -> str:
+        return f"{self.meaning}:\n  {json.dumps(self.fields, ensure_ascii=False)}"
+
+
+class UndescribedError(ExplainedError):
+    """A folder needs a description, because it has several readings or none.
+
+    Attributes:
+        has_masks: it evidently has some.
+    """
+
+    def __init__(
+        self, cause: str, suggest: Callable[[], Iterable[Choice]], advice: str = "", *, has_masks: bool = True
+    ) -> None:
+        detail = f"{cause}; {advice}run `fedward data check` at the site for a description to paste into dataset.json"
+        remedy = "save the description that fits as dataset.json in the folder, or add its fields to that file:"
+        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{cause}; {advice}{remedy}")
+        self.has_masks = has_masks
+        self._suggest = suggest
+
+    @cached_property
+    def choices(self) -> list[Choice]:
+        """The descriptions to paste. Finding them takes time, which a folder that is classified instead can save."""
+        return list(self._suggest())
+
+
 def explain(refused: RefusedError) -> str:
     """Return the detail of a refusal for the site's own terminal."""
     return refused.explanation if isinstance(refused, ExplainedError) else refused.detail
+
+
+def descriptions_for(refused: RefusedError) -> str:
+    """Return the lines with the descriptions that a refusal offers, if any. They stay at the site."""
+    return "\n".join(map(str, refused.choices)) if isinstance(refused, UndescribedError) else ""
+
+
+def with_example(refused: RefusedError, example: str) -> ExplainedError:
+    """Add the names of files to the cause of a refusal, for the site only."""
+    cause, _, remedy = refused.detail.partition("; ")
+    return ExplainedError(refused.reason, refused.detail, f"{cause} ({example}); {remedy}")
 
 
 def setting(key: str, value: object) -> str:

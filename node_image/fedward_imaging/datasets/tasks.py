@@ -6,13 +6,12 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.classified import find_classified, find_segmented
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.tasks import BuiltInTask, TaskName, task_of_job
 
 _READERS: Mapping[TaskName, Callable[[Path, Wanted | None, str], Folder]] = {
-    "segmentation": lambda root, _, layout: find_cases(root, layout),
+    "segmentation": lambda root, _, layout: find_segmented(root, layout),
     "classification": find_classified,
 }
 

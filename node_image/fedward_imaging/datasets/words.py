@@ -41,6 +41,11 @@ def folders_of(root: Path, path: Path) -> Words:
     return Path(os.path.relpath(path, root)).parts[:-1]
 
 
+def relative_path(root: Path, path: Path) -> str:
+    """Return a file's path from a folder, as dataset.json and tables give it."""
+    return "/".join((*folders_of(root, path), path.name))
+
+
 def path_words(root: Path, path: Path) -> tuple[Words, Words]:
     """Return the words of a file's folders, and those of its name without the ending."""
     folders = tuple(word for name in folders_of(root, path) for word in folder_words(name))

@@ -133,9 +133,7 @@ def _masks_among_scans(cases: _Cases) -> Iterator[Notice]:
 
     suspects = [case for case in cases if all(map(has_few_values, case.measurement.channels))]
     message = "images hold only two or three values, as masks do, and are read as scans"
-    remedy = (
-        'Move them out of the folder, or give words that only the scans\' paths have as "scanNames" in dataset.json.'
-    )
+    remedy = 'Move them out of the folder, or describe the paths of the scans as "scanPath" in dataset.json.'
     yield from _about(suspects if len(suspects) < len(cases) else [], NoticeCode.MASK_SUSPECTED, message, remedy)
 
 

@@ -184,7 +184,7 @@ def survey(
     usable = {patient for each, patient in zip(checked, patients, strict=True) if each.is_usable}
     patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
     small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
-    account = account_of(folder, data)
+    account = account_of(folder, data, placed[0][0] if placed else None)
     brightness = mean_pattern([pattern for _, _, (_, pattern) in used])
     notices = [*opt_out_notices(folder, data, enrolment.matches), *notices]
     opted_out = len(enrolment.matches.excluded) if enrolment.matches.verdicts else None

@@ -70,7 +70,7 @@ def preparing_bytes(folder: Folder, plan: Plan, footprint: Callable[[ScanSize, P
 
 def _is_unusable(folder: Folder, case: Case, channels: Sequence[str], room: int) -> bool:
     """Return whether a case is known to fail its check, so that it is never prepared. It is read only if that fits."""
-    if folder.has_masks and not (case.label or case.masks):
+    if folder.has_masks and not case.is_labelled:
         return True
     fits = checking_bytes(size_of(case, channels), len(channels)) <= room
     return fits and check_case(folder, case, channels, lambda _, __: None).problem is not None

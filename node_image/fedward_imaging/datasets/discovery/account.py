@@ -9,18 +9,22 @@ import os
 from collections import defaultdict
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from pathlib import Path
+from typing import Any
 
-from fedward_imaging.datasets.cases import Case, Folder, Unused
-from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets.cases import PAIRS_FORMAT, Case, Folder, Unused
+from fedward_imaging.datasets.description import DESCRIPTION, find_description
+from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.unlabelled import scan_files
 from fedward_imaging.datasets.files import walk
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.splits.patients import describe_patients
 from fedward_imaging.datasets.splits.split_files import SPLIT, SPLIT_FILES
 from fedward_imaging.datasets.tables.table import is_table
+from fedward_imaging.datasets.words import relative_path
 from fedward_imaging.io.formats import ending_of, is_unread_image
 from fedward_imaging.io.reading import companions
 from fedward_protocol.datasets.comparison import listed
@@ -72,13 +76,17 @@ class Account:
     """How a folder was understood. Each file is in one group.
 
     Attributes:
-        sources: where the "classes", the "patients" and the "split" come from.
+        sources: where the "cases", the "classes", the "patients" and the "split" come from.
         columns: those of the table of labels, by what they are read as.
+        example: the name, files, patient and classes of one case.
+        paths: the fields of dataset.json that give the files, whether declared or proposed.
     """
 
     files: tuple[FileGroup, ...]
     sources: Mapping[str, str] = field(default_factory=dict)
     columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    example: Mapping[str, str] = field(default_factory=dict)
+    paths: Mapping[str, Any] = field(default_factory=dict)
 
     def groups(self, role: Role) -> list[FileGroup]:
         """Return the groups with a role; only unused files have several."""
@@ -93,8 +101,8 @@ class Account:
         return "; ".join(parts)
 
 
-def account_of(folder: Folder, data: Data) -> Account:
-    """Account for the files and columns of a data set, as a job with this section reads it."""
+def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account:
+    """Account for the files and columns of a data set as a job with this section reads it, with one case as example."""
     root = folder.root
     assert root is not None
     files, _ = walk(root)
@@ -104,6 +112,7 @@ def account_of(folder: Folder, data: Data) -> Account:
     uses |= _uses_of([case for case in folder.cases if not folder.is_unclassified(case)])
     uses |= {path: Role.DECLARATION for case in folder.cases for path in case.legend_files}
     uses |= {table.path: Role.TABLE for table in folder.tables}
+    uses |= dict.fromkeys(folder.case_tables, Role.TABLE)
     places = {root, folder.description.parent if folder.description else root}
     for path in files:
         if path not in uses and may_be_opt_out_list(path.relative_to(root)):
@@ -115,9 +124,10 @@ def account_of(folder: Folder, data: Data) -> Account:
     sources = {"patients": describe_patients(folder, data), "split": f"from {SPLIT}"}
     if not (root / SPLIT).exists():
         sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "drawn by patient"
-    if "classes" in folder.sources:
-        sources = {"classes": f"from {folder.sources['classes']}"} | sources
-    return Account(_groups(root, files, uses), sources, folder.columns)
+    given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
+    return Account(
+        _groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder, files)
+    )
 
 
 def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Container[Path] = ()) -> Account:
@@ -137,6 +147,40 @@ def account_of_inputs(inputs: Sequence[Path], cases: Sequence[Case], dicom: Cont
     folders = [given.resolve() if given.is_dir() else given.parent.resolve() for given in inputs]
     uses = {path: Role.DECLARATION for path in files if path.name == DESCRIPTION} | _uses_of(cases)
     return Account(_groups(Path(os.path.commonpath(folders)), files, uses))
+
+
+def _example(root: Path, case: Case | None) -> dict[str, str]:
+    if case is None:
+        return {}
+    scans = [relative_path(root, path) for path in case.image_files]
+    masks = [relative_path(root, path) for path in case.files if path not in case.image_files]
+    parts = {
+        "case": case.name,
+        "scan": listed(scans),
+        "mask": listed(masks, _EXAMPLES),
+        "patient": case.patient,
+        "class": listed(case.classes.values()),
+    }
+    return {part: text for part, text in parts.items() if text}
+
+
+def _paths(folder: Folder, files: Sequence[Path]) -> dict[str, Any]:
+    """A standard layout needs no patterns."""
+    assert folder.root is not None
+    if folder.has_masks and folder.format != PAIRS_FORMAT:
+        return {}
+    description = find_description(folder.root, files)
+    if folder.case_tables:
+        return {"caseTable": [relative_path(description.folder, path) for path in folder.case_tables]}
+    if description.scan_paths:
+        return {key: description.document[key] for key in ("scanPath", "maskPath") if key in description.document}
+    if folder.has_masks:
+        cases = [case for case in folder.cases if case.label or case.masks]
+    elif folder.table:
+        cases = [replace(case, classes={}) for case in folder.cases if case.images]
+    else:
+        cases = [replace(case, classes={CLASS: name}) for case in folder.cases for name in case.classes.values()]
+    return checked_patterns(description.folder, cases, files)
 
 
 def _files_of(cases: Iterable[Case]) -> list[Path]:

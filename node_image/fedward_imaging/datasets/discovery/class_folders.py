@@ -12,7 +12,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_parts
-from fedward_imaging.datasets.splits.split_names import OF_IMAGES, is_container, side_within
+from fedward_imaging.datasets.splits.split_names import is_container, side_within
 from fedward_imaging.datasets.tables.columns import class_in
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of
 from fedward_protocol.datasets.classes import class_name
@@ -25,8 +25,8 @@ _Folders = list[str]
 
 def with_folder_classes(
     root: Path, scans: Sequence[Case], target: str, classes: Sequence[str], description: Description
-) -> list[Case]:
-    """Return the scans with their class, and their side and patient if folders give them too.
+) -> tuple[list[Case], list[str | None]]:
+    """Return the scans with their class, and for each the folder beside its class that may be its patient.
 
     Args:
         root: the data set's folder.
@@ -40,10 +40,6 @@ def with_folder_classes(
     """
     declared = set(map(class_name, description.class_folders))
     paths = [list(folders_of(root, scan.files[0])) if scan.files else [] for scan in scans]
-    sides = [
-        next(filter(None, (_side_of(name) for name in path if class_name(name) not in declared)), None)
-        for path in paths
-    ]
     paths = [[name for name in path if class_name(name) in declared or not is_container(name)] for path in paths]
     if declared:
         levels = [
@@ -53,44 +49,26 @@ def with_folder_classes(
         if all(level == len(path) for level, path in zip(levels, paths, strict=True)):
             raise invalid('has "classFolders" in which no scan lies; give the names of the folders of classes')
     else:
-        paths, outer_sides = _without_outer_folders(paths, classes)
-        sides = [side or outer for side, outer in zip(sides, outer_sides, strict=True)]
+        paths = _without_outer_folders(paths, classes)
         levels = [_class_level(paths, classes)] * len(paths)
     patients = _patients(paths, levels, is_plain=not declared and not any(levels))
     cases = []
-    for scan, path, level, side, patient in zip(scans, paths, levels, sides, patients, strict=True):
+    for scan, path, level in zip(scans, paths, levels, strict=True):
         name = class_in(path[level]) if level < len(path) and not _UNLABELLED.fullmatch(path[level]) else None
-        cases.append(
-            replace(
-                scan,
-                classes={target: name} if name else {},
-                patient=scan.patient or patient,
-                side=side or scan.side,
-                aliases=(patient,) if patient else (),
-            )
-        )
-    return cases
+        cases.append(replace(scan, classes={target: name} if name else {}))
+    return cases, patients
 
 
-def _side_of(name: str) -> str | None:
-    return side_within(name) if is_container(name) and not OF_IMAGES.fullmatch(name) else None
-
-
-def _without_outer_folders(
-    paths: Sequence[_Folders], classes: Sequence[str]
-) -> tuple[list[_Folders], list[str | None]]:
-    """Remove the one folder of an unpacked archive, and those of folds, parts and sides. Return these sides too."""
-    sides: list[str | None] = [None] * len(paths)
+def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) -> list[_Folders]:
+    """Remove the one folder of an unpacked archive, and those of folds, parts and sides."""
     while names := sorted({path[0] for path in paths if path}):
         is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)
         are_sides = len({side_within(name) for name in names} - {None}) == len(names) > 1
         are_classes = not set(map(class_name, classes)).isdisjoint(map(class_name, names))
         if not (is_archive or (not are_classes and (are_sides or (len(names) > 1 and are_parts(names))))):
             break
-        if are_sides:
-            sides = [side_within(path[0]) if path else side for path, side in zip(paths, sides, strict=True)]
         paths = [path[1:] for path in paths]
-    return list(paths), sides
+    return list(paths)
 
 
 def _class_level(paths: Sequence[_Folders], classes: Sequence[str]) -> int:

@@ -12,8 +12,9 @@ from contextlib import suppress
 from dataclasses import replace
 
 from fedward_imaging.datasets.cases import Case, Folder
-from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.description import DESCRIPTION, Description
 from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
+from fedward_imaging.datasets.path_patterns import CLASS
 from fedward_imaging.datasets.refusals import ExplainedError, explain, setting
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, NoScanNamedError, check_header, layout_of
@@ -36,13 +37,16 @@ def from_tables(
     Raises:
         RefusedError: a table decides and cannot be followed, or several compete.
     """
+    has_column = any(has_targets(table, wanted) for table in candidates.tables) and bool(wanted)
+    if any(case.classes for case in folder.cases) and not (description.tables and has_column):
+        return None  # {class} in "scanPath" gives them
     if candidates.are_chosen:
         return read_classes(candidates.tables, index, wanted, description)
     if not candidates.tables or description.class_folders:
         return None
     by_folder: Sequence[Case] = ()
     with suppress(RefusedError):
-        by_folder = _in_folders(folder, wanted or {FOLDER_TARGET: ()}, description)
+        by_folder, _ = _in_folders(folder, wanted or {FOLDER_TARGET: ()}, description)
     if by_folder and not wanted:
         return None
     naming = [table for table in candidates.tables if _names_scans(table, index, description)]
@@ -58,26 +62,35 @@ def from_tables(
     return None
 
 
-def from_folders(folder: Folder, wanted: Wanted, description: Description) -> Folder:
-    """Return the folder with the classes, patients and sides that its sub-folders give.
+def from_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[Folder, list[str | None]]:
+    """Return the folder with the classes that its paths give, and for each case the folder that may be its patient.
 
     Raises:
         RefusedError: LABEL_MISSING if they are no classes, or DATASET_FORMAT_UNKNOWN if two levels may be.
     """
     check_allowed(wanted, {}, description)
-    cases = _in_folders(folder, wanted, description)
-    found = replace(folder, cases=tuple(cases)).with_source("classes", "the folders")
-    if any(case.patient != scan.patient for case, scan in zip(cases, folder.cases, strict=True)):
-        found = found.with_source("patients", "the folders")
-    if any(case.side != scan.side for case, scan in zip(cases, folder.cases, strict=True)):
-        found = found.with_source("split", "the folders")
-    return found
+    cases, patients = _in_folders(folder, wanted, description)
+    source = DESCRIPTION if description.lists_cases else "the folders"
+    return replace(folder, cases=tuple(cases)).with_source("classes", source), patients
 
 
-def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> list[Case]:
+def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> tuple[list[Case], list[str | None]]:
     assert folder.root is not None
     target, *others = wanted
-    cases = with_folder_classes(folder.root, folder.cases, target, wanted[target], description)
+    patients: list[str | None] = []
+    if any(case.classes for case in folder.cases):
+        names = [columns.class_in(case.classes.get(CLASS, "")) for case in folder.cases]
+        cases = [
+            replace(case, classes={target: name} if name else {})
+            for case, name in zip(folder.cases, names, strict=True)
+        ]
+    elif description.lists_cases and not description.class_folders:
+        detail = (
+            f'nothing gives the classes; write {{class}} in "scanPath", or add a {TABLE} with "image" and "{target}"'
+        )
+        raise RefusedError(Reason.LABEL_MISSING, detail)
+    else:
+        cases, patients = with_folder_classes(folder.root, folder.cases, target, wanted[target], description)
     sizes = Counter(class_name(case.classes[target]) for case in cases if case.classes)
     # CASE/ct.nii.gz has a folder for each case.
     are_classes = 0 < len(sizes) <= MOST_CLASSES and (max(sizes.values()) > 1 or bool(wanted[target]))
@@ -87,7 +100,7 @@ def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> lis
     if others:
         detail = f"folders give one target, and the job has {len(wanted)}; add a {TABLE} with a column for each"
         raise RefusedError(Reason.LABEL_MISSING, detail)
-    return cases
+    return cases, patients
 
 
 def _has_ambiguous_folders(folder: Folder, wanted: Wanted, description: Description) -> bool:

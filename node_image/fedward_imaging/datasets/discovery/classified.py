@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, Case, Folder, Notice, Unused, notice_about
+from fedward_imaging.datasets.cases import (
+    LISTED_FORMATS,
+    PAIRS_FORMAT,
+    TEST,
+    Case,
+    Folder,
+    Notice,
+    Unused,
+    notice_about,
+)
 from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET, from_folders, from_tables
 from fedward_imaging.datasets.discovery.layouts import detect_layout, find_cases
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, without_numbered_masks
 from fedward_imaging.datasets.discovery.pairing import without_masks
-from fedward_imaging.datasets.discovery.pairs import PAIRS_FORMAT, have_sizes_of_scans
+from fedward_imaging.datasets.discovery.pairs import declared_cases, have_sizes_of_scans
 from fedward_imaging.datasets.discovery.unlabelled import (
     are_perhaps_frames,
     chosen_scans,
@@ -23,11 +33,11 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     scan_files,
 )
 from fedward_imaging.datasets.files import count_kinds, walk
-from fedward_imaging.datasets.refusals import ExplainedError, setting
-from fedward_imaging.datasets.splits.patients import with_common_patients, with_patients
-from fedward_imaging.datasets.splits.split_files import with_open_validation, with_sides
+from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, setting
+from fedward_imaging.datasets.splits.proposals import resolve
+from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.label_table import TABLE
-from fedward_imaging.datasets.tables.other_tables import with_other_tables, with_unread_lists
+from fedward_imaging.datasets.tables.other_tables import read_beside_classes, with_unread_lists
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading
@@ -79,24 +89,31 @@ def find_with_targets(
     description = find_description(root, files)
     wanted = targets or dict.fromkeys(description.targets, ())
     candidates = find_tables(root, files, description, list(wanted))
-    folder, extras = _find_scans(root, description, files, layout, candidates.tables)
+    folder, stored_channels = _find_scans(root, description, files, layout, candidates.tables)
+    proposals = declared_proposals(folder, description)
+    folder = resolve(folder, proposals)  # a table's rows may name the declared patients
     scans = folder.cases
+    extras = with_colours(replace(folder, cases=folder.test_cases, channels=stored_channels)).cases
+    grouping: Sequence[str | None] = ()
     if reading := read(candidates, RowIndex(root, [*scans, *extras]), folder, wanted, description):
         wanted = reading.wanted
+        proposals += reading.proposals
         cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
         folder = replace(reading.record_in(folder), format=TABLE_FORMAT, is_table_chosen=candidates.are_chosen)
         folder = replace(folder, cases=tuple(cases))
     else:
         wanted = wanted or {FOLDER_TARGET: ()}
-        folder = replace(from_folders(folder, wanted, description), format=FOLDERS_FORMAT)
-    folder = with_other_tables(folder, candidates, wanted, description)
+        folder, grouping = from_folders(replace(folder, format=FOLDERS_FORMAT), wanted, description)
+    folder, of_columns = read_beside_classes(folder, candidates, wanted, description)
+    folder = settle(replace(folder, targets=tuple(wanted)), description, of_columns + proposals, grouping)
     cases, notices = _with_wanted_classes(folder.cases, wanted) if has_classes else (list(folder.cases), ())
     folder = replace(
         folder,
-        cases=tuple(sorted(with_common_patients(with_open_validation(cases), scans), key=lambda case: case.name)),
+        cases=tuple(sorted(cases, key=lambda case: case.name)),
+        test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
+        description=description.folder / DESCRIPTION if description.document else None,
         unopened=unopened,
         notices=folder.notices + notices,
-        targets=tuple(wanted),
         has_classes=has_classes,
         declared_targets=description.targets,
     )
@@ -122,6 +139,26 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
     return _unasked(root, layout) or folder
 
 
+def find_segmented(root: Path, layout: str) -> Folder:
+    """Find the cases to segment, for a job without targets.
+
+    Raises:
+        RefusedError: as `find_cases`; for a folder with classes instead of masks, with the target to name.
+    """
+    try:
+        return find_cases(root, layout)
+    except UndescribedError as refused:
+        classified = None
+        with suppress(RefusedError):
+            classified = None if refused.has_masks else _unasked(root, layout, refused)
+        if classified is None:
+            raise
+    advice = "the folder has classes but no masks; to classify, set data.targets or add --target"
+    # The names of a table's columns stay at the site.
+    detail = f"{advice} {'COLUMN' if classified.table else FOLDER_TARGET}"
+    raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{advice} {shlex.quote(classified.targets[0])}")
+
+
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
     """Return the cases to classify, if the folder is evidently meant for that.
 
@@ -130,9 +167,13 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
         layout: `data.format`.
         refusal: why it cannot be segmented. Of two refusals, the one with an explanation says more.
     """
-    if has_table(walk(root)[0]):
+    files, _ = walk(root)
+    description = find_description(root, files)
+    if description.mask_paths or description.case_tables:
+        return None
+    if has_table(files) or description.scan_paths:
         return find_classified(root, None, layout)
-    has_masks = isinstance(refusal, ExplainedError)
+    has_masks = refusal.has_masks if isinstance(refusal, UndescribedError) else isinstance(refusal, ExplainedError)
     try:
         folder = find_classified(root, None, layout)
     except RefusedError as refused:
@@ -157,7 +198,7 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
 def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
     """Return the cases to classify if the data set is set up for that, and its masks do not serve the same cases."""
     description = find_description(root, walk(root)[0])
-    if description.labels or description.mask_names:
+    if description.labels or description.mask_names or description.lists_cases:
         return None
     try:
         folder = find_classified(root)
@@ -173,8 +214,14 @@ def _rather_classified(pairs: Folder, root: Path) -> Folder | None:
 
 def _find_scans(
     root: Path, description: Description, files: list[Path], layout: str, tables: Sequence[Table]
-) -> tuple[Folder, list[Case]]:
-    """Return the scans of the folder's layout, and further ones that count only if a table names them."""
+) -> tuple[Folder, tuple[str, ...]]:
+    """Return the scans, and their channels without the colours. Its test cases count only if a table names them."""
+    if description.lists_cases:
+        found = declared_cases(description, files)
+        masks = {path: Unused.MASK for case in found.cases for path in case.files}
+        cases = tuple(replace(case, label=None, masks={}) for case in found.cases)
+        folder = replace(found.as_folder(TABLE_FORMAT, root), cases=cases, unused={**found.unused, **masks})
+        return with_colours(folder), folder.channels
     # The layouts for segmentation name cases, channels and patients; their labels do not matter here.
     known = None
     with suppress(UnnamedMasksError):
@@ -197,14 +244,7 @@ def _find_scans(
             "for each class. For DICOM, run `fedward data import` first"
         )
         raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
-    folder = with_patients(with_colours(folder), description)
-    extras = with_colours(replace(folder, cases=folder.test_cases, channels=known.channels)).cases if known else ()
-    folder = replace(
-        with_sides(folder, description),
-        test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
-        description=description.folder / DESCRIPTION if description.document else None,
-    )
-    return folder, list(extras)
+    return with_colours(folder), folder.channels
 
 
 def _loose_scans(root: Path, description: Description, images: Sequence[Path], tables: Sequence[Table]) -> Folder:

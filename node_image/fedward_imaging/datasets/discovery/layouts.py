@@ -5,16 +5,36 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Labels, Notice, Volume, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, NEEDED, Description, find_description, invalid
+from fedward_imaging.datasets.cases import (
+    LISTED_FORMATS,
+    PAIRS_FORMAT,
+    Case,
+    Folder,
+    Labels,
+    Notice,
+    Volume,
+    notice_about,
+)
+from fedward_imaging.datasets.description import (
+    DESCRIPTION,
+    NEEDED,
+    VALIDATION_KEYS,
+    Description,
+    find_description,
+    invalid,
+)
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
 from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
-from fedward_imaging.datasets.files import count_kinds, versions, walk
+from fedward_imaging.datasets.files import versions, walk
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
+from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
-from fedward_imaging.datasets.splits.patients import with_patients
-from fedward_imaging.datasets.splits.split_files import with_sides, with_test_scans
+from fedward_imaging.datasets.splits.patient_folders import grouping_folders
+from fedward_imaging.datasets.splits.proposals import resolve
+from fedward_imaging.datasets.splits.sources import declared_proposals, settle
+from fedward_imaging.datasets.splits.split_files import with_test_scans
+from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, with_unread_lists
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.labels import label_name
@@ -75,8 +95,19 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     folder = check_masks(folder)
     folder = with_colours(folder)
     folder = with_test_scans(folder, description)
-    folder = with_patients(folder, description)
-    return with_sides(folder, description)
+    return _with_patients_and_split(folder, description, files)
+
+
+def _with_patients_and_split(folder: Folder, description: Description, files: list[Path]) -> Folder:
+    root = folder.root
+    assert root is not None
+    proposals = declared_proposals(folder, description)
+    if folder.format != PAIRS_FORMAT:
+        return settle(folder, description, proposals)
+    folder, of_table = read_beside_masks(resolve(folder, proposals), files, description)
+    check_declared_columns(folder, description)
+    folder = settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases))
+    return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
@@ -94,38 +125,36 @@ def detect_layout(description: Description, files: list[Path], wanted: str) -> F
 def _detect_with_pairs(root: Path, description: Description, files: list[Path], wanted: str) -> Folder | None:
     """Look for scans beside masks if no other layout finds any labels."""
     from fedward_imaging.datasets.discovery.pairs import find_pairs  # layouts are imported without image libraries
+    from fedward_imaging.datasets.discovery.suggestions import Suggestions
 
+    if description.lists_cases or (description.mask_names and wanted == "auto"):
+        return find_pairs(root, description, files)
     if wanted != "auto":
         return detect_layout(description, files, wanted)
-    if description.mask_names:
-        return find_pairs(root, description, files)
     try:
         folder = detect_layout(description, files, wanted)
-    except UnnamedMasksError:
+    except UnnamedMasksError as refused:
         if pairs := find_pairs(root, description, files):
             return pairs
-        raise
+        cause, _, remedy = refused.detail.partition("; ")
+        raise UndescribedError(cause, Suggestions(description, files).for_unpaired, f"{remedy}, or ") from None
     if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
         return folder
     return find_pairs(root, description, files) or folder
 
 
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
+    from fedward_imaging.datasets.discovery.pairs import no_case_found  # layouts are imported without image libraries
+
     description = find_description(root, files)
     other = detect_layout(description, files, "auto")
     if other is not None and other.cases:
         detail = f"data.format is {wanted}, but the folder is laid out as {other.format}; set it to auto"
-    elif description.folder / DESCRIPTION in files and not description.channels:
+        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    is_listed = "training" in description.document or (description.folder / "imagesTr").is_dir()
+    if description.folder / DESCRIPTION in files and not description.channels and (is_listed or not versions(files)):
         return invalid(NEEDED)
-    else:
-        detail = (
-            f"no case found among {count_kinds(files)}; expected a dataset.json with imagesTr and labelsTr (Decathlon, "
-            "nnU-Net), CASE/ct.nii.gz with CASE/segmentations/ORGAN.nii.gz or a .seg.nrrd file, CASE-t1c.nii.gz, "
-            "... (BraTS), or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
-            "To classify, name a target. For DICOM, run `fedward data import` first. "
-            "For a program that reads its own data, set format: files"
-        )
-    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    return no_case_found(root, description, files)
 
 
 def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:

@@ -57,7 +57,7 @@ def find_masks(description: Description, files: Sequence[Path]) -> Folder | None
         'Name each image after its channel, and list the channels under "channel_names" in a dataset.json.',
     )
     folder = Folder("masks", tuple(cases), channels, description.labels, notices=notices)
-    return folder if description.labels else _with_named_labels(folder, description)
+    return folder if description.labels else with_named_labels(folder, description)
 
 
 def is_label_file(path: Path) -> bool:
@@ -161,7 +161,8 @@ def _named_images(group: _Group) -> dict[str, Path]:
     return {channel_name(_own_name(path, group.path.name)): path for path in group.images}
 
 
-def _is_modality(name: str) -> bool:
+def is_modality(name: str) -> bool:
+    """Return whether a channel is named after a usual modality or sequence."""
     return name in ("ct", "cta", "mr", "mri", "pet", "us", "adc", "dwi", *BRATS_CHANNELS)
 
 
@@ -171,7 +172,7 @@ def _common_channels(groups: list[_Group]) -> tuple[str, ...]:
     organs = {label_name(_own_name(path, group.path.name)) for group in groups for path in group.masks}
     names = [name for group in groups for name in _named_images(group)]
     counts = Counter(name for name in names if not _LABEL_WORD.search(name) and label_name(name) not in organs)
-    common = [name for name, count in counts.items() if 2 * count > len(groups) and (count > 1 or _is_modality(name))]
+    common = [name for name, count in counts.items() if 2 * count > len(groups) and (count > 1 or is_modality(name))]
     return tuple(sorted(common)) or ("ct" if counts and all(map(is_ct, counts)) else "image",)
 
 
@@ -180,7 +181,7 @@ def _case(name: str, group: _Group, channels: tuple[str, ...]) -> Case:
     images = {channel: Volume(named[channel]) for channel in channels if channel in named}
     if not images and len(named) == 1:
         [(own, path)] = named.items()
-        is_other_modality = _is_modality(own) and is_ct(own) != is_ct(channels[0])
+        is_other_modality = is_modality(own) and is_ct(own) != is_ct(channels[0])
         if not is_other_modality:
             images = {channel: Volume(path, index, len(channels)) for index, channel in enumerate(channels)}
     case = Case(name, images, None)
@@ -199,7 +200,7 @@ def _segments(case: Case) -> list[tuple[str, int]]:
     return [(segment.name, segment.layer) for segment in read_segments(case.label.path)]
 
 
-def _with_named_labels(folder: Folder, description: Description) -> Folder:
+def with_named_labels(folder: Folder, description: Description) -> Folder:
     """Number the names of the masks and segments in alphabetical order."""
     drawn = [(case, name) for case in folder.cases for name in (*case.masks, *dict(_segments(case)))]
     holders = defaultdict(set)

@@ -1,104 +1,74 @@
-"""Find cases that are a scan and a mask named after it, in a folder of their own or with a suffix."""
+"""List scans with their masks: as dataset.json describes them, as a table links them, or else by a guess."""
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
-from itertools import groupby
+from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import IGNORE, TEST, Case, Folder, Labels, Notice, Unused, Volume, notice_about
-from fedward_imaging.datasets.description import VALIDATION_KEYS, Description, invalid
-from fedward_imaging.datasets.discovery.mask_content import content_of, evenly, kinds_of, mask_kinds
-from fedward_imaging.datasets.discovery.masks import is_label_file
-from fedward_imaging.datasets.discovery.pairing import find_partners
-from fedward_imaging.datasets.discovery.unlabelled import (
-    chosen_scans,
-    group_scans,
-    guess_channels,
-    named_path,
-    scan_files,
-)
-from fedward_imaging.datasets.files import without_unpacked
-from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.patient_folders import patient_level, with_folder_patients
-from fedward_imaging.datasets.splits.patients import shared_folder_notices, with_common_patients
-from fedward_imaging.datasets.splits.split_files import with_folder_sides, with_open_validation
-from fedward_imaging.datasets.splits.split_names import folder_side
-from fedward_imaging.datasets.tables.label_table import NoScanNamedError
-from fedward_imaging.datasets.tables.other_tables import (
-    check_declared_columns,
-    with_lost_columns,
-    with_unread_lists,
-    with_unread_table,
-)
-from fedward_imaging.datasets.tables.row_index import RowIndex
-from fedward_imaging.datasets.tables.table import Table
-from fedward_imaging.datasets.tables.table_reading import read_rows
-from fedward_imaging.datasets.tables.table_search import are_sides, find_tables, table_side
-from fedward_imaging.datasets.words import folders_of, mentions, path_words, words_of
-from fedward_imaging.io.formats import ending_of
+from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels
+from fedward_imaging.datasets.description import Description, invalid, parse_description
+from fedward_imaging.datasets.discovery.case_list import CaseList
+from fedward_imaging.datasets.discovery.case_tables import linking_tables, tabled_cases
+from fedward_imaging.datasets.discovery.conventions import is_named_mask
+from fedward_imaging.datasets.discovery.described import described_cases, nothing_fits, without_unlabelled_splits
+from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
+from fedward_imaging.datasets.discovery.mask_content import content_of, evenly
+from fedward_imaging.datasets.discovery.masks import with_named_labels
+from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
+from fedward_imaging.datasets.files import count_kinds, image_files
+from fedward_imaging.datasets.path_patterns import LABEL
+from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_protocol.datasets.labels import label_name
-from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
-PAIRS_FORMAT = "pairs"
-
 _FEW_PAIRS = 3
-_NO_MASK = (Reason.LABEL_MISSING, "a scan has no mask; add one that is named like the others, or remove the scan")
-
-
-@dataclass(frozen=True, slots=True)
-class _Pairing:
-    """Scans, and for each mask the positions of those that fit it."""
-
-    channels: tuple[str, ...]
-    scans: Sequence[Case]
-    partners: Mapping[Path, Sequence[int]]
-
-    @property
-    def score(self) -> tuple[int, int]:
-        return sum(len(found) == 1 for found in self.partners.values()), len(self.partners)
+_NO_MASK = (
+    Reason.LABEL_MISSING,
+    "a scan has no mask; add one that is named like the others, or remove the scan. "
+    'If scans without a mask are healthy, set "missingMasks": "empty" in dataset.json',
+)
 
 
 def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> Folder | None:
-    """Return the scans with their masks; None if no mask is named after a scan.
+    """Return the scans with their masks; None if nothing describes them, and no mask is named after a scan.
 
     Raises:
-        RefusedError: DATASET_FORMAT_UNKNOWN if a scan has several masks, or a mask several scans.
+        RefusedError: DATASET_FORMAT_UNKNOWN if the description cannot be followed, or if two readings fit.
     """
-    images = without_unpacked([path for path in files if ending_of(path.name)])
-    every_mask = _all_masks(root, images, description)
-    masks = _chosen_masks(root, [path for path in images if path in every_mask], description)
-    scans = chosen_scans(root, [path for path in images if path not in every_mask], description)
-    if not masks or not scans:
+    if description.scan_paths and not description.mask_paths:
+        raise invalid('has a "scanPath" without a "maskPath"; add one to segment, or name a target to classify')
+    found = declared_cases(description, files) if description.lists_cases else _proposed(root, description, files)
+    if found is None:
         return None
-    pairing = _best_pairing(root, scans, masks, description)
-    if not pairing.partners:
-        return None
-    drawn = _masks_by_scan(root, pairing)
-    if not any(description.mask_names):
-        _check_one_mask_each(root, pairing.scans, drawn)
-    labelled = _beside_labelled(root, pairing.scans, drawn)
-    cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
-    others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
-    tests = [scan for scan in others if folder_side(folders_of(root, scan.files[0])) == TEST]
-    labels = _labels(description)
-    notices = _unused_notices(root, others, tests, [path for path in masks if path not in pairing.partners])
-    folder = Folder(PAIRS_FORMAT, tuple(cases), pairing.channels, labels, root=root, notices=notices)
-    folder = replace(folder, unused={path: Unused.TEST for scan in tests for path in scan.files})
-    if level := patient_level(root, folder.cases):
-        folder = with_folder_patients(folder, root, level)
-    folder = _with_table(with_folder_sides(folder, root), root, files, description)
-    check_declared_columns(folder, description)
-    are_declared = description.patient_level or description.patient_pattern or description.patients
-    is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in folder.notices)
-    if not (are_declared or is_warned or "patients" in folder.columns):
-        folder = replace(folder, notices=folder.notices + shared_folder_notices(description.folder, folder.cases))
-    return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
+    if not any(case.label or case.masks for case in found.cases):
+        if found.tables:
+            raise invalid('has a "caseTable" that names no mask of the folder; give their paths from the table')
+        raise nothing_fits("maskPath", description, files)
+    found = without_unlabelled_splits(found)
+    cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
+    folder = replace(found.as_folder(PAIRS_FORMAT, root), cases=cases, labels=_labels(description))
+    are_named = any(case.masks or (case.label and ending_of(case.label.path.name) in SEGMENTS) for case in cases)
+    return with_named_labels(folder, description) if found.source and are_named and not folder.labels else folder
+
+
+def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
+    """Return the cases that the patterns or the "caseTable" of dataset.json give."""
+    return tabled_cases(description, files) if description.case_tables else described_cases(description, files)
+
+
+def no_case_found(root: Path, description: Description, files: Sequence[Path]) -> RefusedError:
+    """Return the error for a folder in no known layout, with descriptions to paste if it has images."""
+    cause = f"no case found among {count_kinds(files)}"
+    advice = "for DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
+    images = image_files(files)
+    if not images:
+        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")
+    has_masks = any(is_named_mask(root, path) for path in images)
+    advice = "" if has_masks else f"{advice}. To classify, name a target. To segment, "
+    return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
 
 def have_sizes_of_scans(folder: Folder) -> bool:
@@ -108,152 +78,43 @@ def have_sizes_of_scans(folder: Folder) -> bool:
     return any(scan and mask and sorted(scan.shape) == sorted(mask.shape) for scan, mask in contents)
 
 
-def _with_table(folder: Folder, root: Path, files: Sequence[Path], description: Description) -> Folder:
-    """Take patients and sides from the first table that names most scans. Any other may serve another purpose."""
-    index = RowIndex(root, folder.cases)
-    ignored = () if description.tables or description.columns else (RefusedError,)
-    choices: list[Sequence[Table]] = []
-    warned = folder
-    with suppress(*ignored):
-        candidates = find_tables(root, files, description, [])
-        for fault in candidates.faults:
-            warned = with_lost_columns(warned, fault.columns, fault)
-        choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
-        sided = [table for table in candidates.tables if table_side(root, table.path)]
-        if not candidates.are_chosen and len(sided) > 1 and are_sides(root, [table.path for table in sided]):
-            choices.insert(0, sided)
-    for tables in choices:
-        try:
-            reading = read_rows(tables, index, {}, description)
-        except (NoScanNamedError, *ignored) as refused:
-            if warned is folder:
-                warned = with_unread_table(folder, tables[0], index, refused)
-            continue
-        names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
-        if names_most and (reading.sources or reading.notices):
-            cases = with_common_patients(with_open_validation(reading.cases), folder.cases)
-            return replace(reading.record_in(folder if "patients" in reading.sources else warned), cases=tuple(cases))
-    return warned
+def _proposed(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
+    """A table that links scans and masks outranks their names, unless it only repeats some of what those give."""
+    are_chosen = description.mask_names or description.scan_names
+    choices = [] if are_chosen else for_tables(linking_tables(root, description, files))
+    tabled = []
+    for choice in choices:
+        with suppress(RefusedError):  # reported once the table is declared
+            tabled.append(
+                tabled_cases(parse_description(description.folder, {**description.document, **choice.fields}), files)
+            )
+    try:
+        guessed = guess_pairs(root, description, files)
+    except UndescribedError:
+        if not tabled:
+            raise
+        guessed = None
+    if not choices or (guessed and (not tabled or any(_links(each) <= _links(guessed) for each in tabled))):
+        return guessed
+    is_plain = len(choices) == 1 and "maskColumn" not in choices[0].fields
+    if tabled and is_plain:
+        return tabled[0]
+    raise UndescribedError("a table seems to give each scan its mask", lambda: choices)
 
 
-def _all_masks(root: Path, images: Sequence[Path], description: Description) -> set[Path]:
-    """Return the files that hold masks or are named so. What dataset.json names is one whatever it holds."""
-    masks = {path for kind in mask_kinds(root, images) for path in kind} | set(filter(is_label_file, images))
-    for text in _texts(description):
-        if not any(mentions(root, path, text) for path in masks):
-            masks |= {path for path in images if mentions(root, path, text)}
-    return masks or set(images) - set(scan_files(root, images))
+def _links(found: CaseList) -> set[tuple[Path, Path]]:
+    return {(scan, path) for case in found.cases for scan in case.image_files for path in case.files if path != scan}
 
 
-def _texts(description: Description) -> list[str]:
-    return [text for texts in description.mask_names.values() for text in texts]
-
-
-def _chosen_masks(root: Path, masks: list[Path], description: Description) -> list[Path]:
-    texts = _texts(description)
-    if not all(any(mentions(root, path, text) for path in masks) for text in texts):
-        raise invalid('has "maskNames" that are in the path of no image; give words of the masks\' folder or names')
-    return [path for path in masks if not texts or any(mentions(root, path, text) for text in texts)]
-
-
-def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> _Pairing:
-    """The masks show whether CASE_0000 and CASE_0001 are the channels of one scan, or two scans."""
-    declared = tuple(description.channels.values())
-    pairings = []
-    for channels in [declared] if declared else dict.fromkeys([guess_channels(scans), ("image",)]):
-        cases = [case for case in group_scans(scans, channels) if case.images]
-        files = tuple(case.files[0] for case in cases)
-        spellings = dict.fromkeys([tuple(named_path(path, channels) for path in files), files])
-        pairings += [_Pairing(channels, cases, find_partners(root, each, masks) if each else {}) for each in spellings]
-    return max(pairings, key=lambda pairing: pairing.score)
-
-
-def _masks_by_scan(root: Path, pairing: _Pairing) -> dict[int, list[Path]]:
-    drawn = defaultdict(list)
-    for mask, found in sorted(pairing.partners.items()):
-        if len(found) > 1:
-            rivals = _telling_words(root, [pairing.scans[index].files[0] for index in found], mask)
-            raise competing("a mask is named after several scans", [setting("scanNames", text) for text in rivals])
-        drawn[found[0]].append(mask)
-    return drawn
-
-
-def _check_one_mask_each(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> None:
-    """Refuse several masks, which may be organs or observers, unless a few scans have a numbered further lesion."""
-    several = {index: masks for index, masks in drawn.items() if len(masks) > 1}
-    are_few = 2 * len(several) <= len(drawn)
-    for index, masks in sorted(several.items(), key=lambda item: -len(item[1])):
-        first, *others = sorted((words_of(stem_of(path.name)) for path in masks), key=len)
-        are_numbered = all(words[:-1] == first and words[-1].isdecimal() for words in others)
-        if not (are_few and are_numbered):
-            texts = _telling_words(root, masks, scans[index].files[0])
-            choices = [*texts[:4], {text: text for text in texts}]
-            cause = "scans have several masks, which may be those of several labels or of several observers"
-            raise competing(cause, [setting("maskNames", choice) for choice in choices])
-
-
-def _telling_words(root: Path, rivals: Sequence[Path], partner: Path) -> list[str]:
-    """Return for each of several files the first words of its path that not all of them have."""
-
-    def words(path: Path) -> tuple[str, ...]:
-        return (*path_words(root, path)[0], *words_of(path.name))
-
-    shared = set.intersection(*(set(words(path)) for path in rivals))
-    usual = shared.union(*path_words(root, partner))
-    texts = []
-    for path in rivals:
-        own = words(path)
-        distinctive = set(own) - usual or set(own) - shared
-        telling = next((list(run) for is_telling, run in groupby(own, distinctive.__contains__) if is_telling), [])
-        if len(telling) == 1 and telling[0].isdecimal() and own.index(telling[0]):
-            telling.insert(0, own[own.index(telling[0]) - 1])
-        texts.append(" ".join(telling or own[-2:]))
-    return list(dict.fromkeys(texts))
-
-
-def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
-    """Return the scans that have a mask, and those that lack one although they are named like these."""
-    positions = {scan.files[0]: index for index, scan in enumerate(scans)}
-    kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
-    return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
-
-
-def _case(root: Path, scan: Case, masks: Sequence[Path], description: Description) -> Case:
-    def volume(paths: Sequence[Path]) -> Volume:
-        first, *further = sorted(paths, key=lambda path: len(path.name))
-        return Volume(first, further=tuple(further))
-
-    if not masks:
-        return replace(scan, fault=scan.fault or _NO_MASK)
-    if not any(description.mask_names):
-        return replace(scan, label=volume(masks))
-    by_label = {
-        label: [path for path in masks if any(mentions(root, path, text) for text in texts)]
-        for label, texts in description.mask_names.items()
-    }
-    return replace(scan, masks={label: volume(paths) for label, paths in by_label.items() if paths})
+def _with_missing_mask(case: Case, description: Description) -> Case:
+    if case.label or case.masks or case.fault:
+        return case
+    return replace(case, is_blank=True) if description.missing_is_empty else replace(case, fault=_NO_MASK)
 
 
 def _labels(description: Description) -> Labels:
     """Return the declared labels. If there are none, `with_legend` finds those of the label maps."""
-    names = [IGNORE if label_name(name) == IGNORE else name for name in description.mask_names if name]
+    given = [pattern.given.get(LABEL, "") for pattern in description.mask_paths]
+    declared = dict.fromkeys(given if description.lists_cases else description.mask_names)
+    names = [IGNORE if label_name(name) == IGNORE else name for name in declared if name]
     return description.labels or {name: frozenset({value}) for value, name in enumerate(names, 1)}
-
-
-def _unused_notices(
-    root: Path, scans: Sequence[Case], tests: Sequence[Case], masks: Sequence[Path]
-) -> tuple[Notice, ...]:
-    tested = {scan.name for scan in tests}
-    without_mask = notice_about(
-        [scan.name for scan in scans if scan.name not in tested],
-        NoticeCode.FILES_UNUSED,
-        "images have no mask, nor has any that is named like them, so they are left out",
-        "If they are labelled, name their masks after them.",
-    )
-    without_scan = notice_about(
-        [path.relative_to(root).as_posix() for path in masks],
-        NoticeCode.FILES_UNUSED,
-        "masks are named after no scan",
-        "Add their scans, or correct their names.",
-    )
-    return without_mask + without_scan

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.splits.patients import folder_notices, patient_notices
+from fedward_imaging.datasets.splits.patients import is_about_folders, patient_notices
 from fedward_imaging.datasets.splits.split import split_cases
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -47,7 +47,7 @@ FINDINGS = {
 def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> list[Notice]:
     """Return the warnings about a data set whose cases have been checked. A code can occur more than once."""
     usable = [each for each in checked if each.is_usable]
-    notices = list(folder.notices)
+    notices = [each for each in folder.notices if not (data.patient_pattern and is_about_folders(each))]
     for code, (message, remedy) in FINDINGS.items():
         if code != NoticeCode.SEGMENTS_ABSENT or not folder.missing_is_empty:
             notices += notice_about([each.case.name for each in usable if code in each.findings], code, message, remedy)
@@ -61,7 +61,8 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     notices += _stray_notices(usable)
     notices += _copy_notices(checked)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
-    notices += folder_notices(folder, distinct, data.patient_pattern) or patient_notices(distinct, data.patient_pattern)
+    if not any(map(is_about_folders, notices)):
+        notices += patient_notices(distinct, data.patient_pattern)
     if usable:
         notices += _split_notices(folder, checked, data)
     return notices

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.splits.split_names import OF_IMAGES
 from fedward_imaging.datasets.tables.columns import PERHAPS_SPLIT
 from fedward_imaging.datasets.words import Words, folder_words, folders_of, pieces_of
@@ -22,6 +21,9 @@ _FEW_SCANS = 20
 _MOST_SCANS = 1000
 """On average. A few folders are patients only with few scans each, and many only with at most this number."""
 _PART = re.compile("part|batch|chunk")
+_PATIENT = re.compile(r"(p|pt|pat|patient|sub|subj|subject|participant|case)[\W_]*\d.*", re.IGNORECASE)
+_PERIOD = re.compile(r"([^\W\d_]+[\W_]*)?(19[89]|20[0-3])\d([\W_]?(0[1-9]|1[0-2]|q[1-4])|[\W_]\D+)?", re.IGNORECASE)
+_PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)([\W_\d].*)", re.IGNORECASE)
 
 
 def are_parts(names: Sequence[str]) -> bool:
@@ -35,12 +37,30 @@ def are_parts(names: Sequence[str]) -> bool:
     return all(map(is_part, names))
 
 
-def patient_level(root: Path, cases: Sequence[Case]) -> int | None:
-    """Return the level whose folders group the scans as patients would, if there is one."""
+def are_named_patients(names: Collection[str]) -> bool:
+    """Return whether folders are named like P01 or patient_7."""
+    return all(map(_PATIENT.fullmatch, names))
+
+
+def are_collections(names: Collection[str]) -> bool:
+    """Return whether folders are named like years, months or centres, which usually hold many patients."""
+    return not are_named_patients(names) and all(_PERIOD.fullmatch(name) or _PLACE.fullmatch(name) for name in names)
+
+
+def are_surely_patients(members: Sequence[tuple[Case, str]]) -> bool:
+    """Return whether the folders of these cases are many, named like patients, or repeated in their files' names."""
+    names = {name for _, name in members}
+    are_repeated = all(name in case.files[0].name for case, name in members)
+    return len(names) >= min(MANY_PATIENTS, len(members)) or are_named_patients(names) or are_repeated
+
+
+def grouping_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
+    """Return each case's folder at the level that groups the scans as patients would; nothing if no level does."""
     counts = _patient_counts(root, cases, may_be_named=False)
     # Among the levels of patients and of their studies, the first keeps more together.
     ample = [level for level, count in counts.items() if count >= MANY_PATIENTS]
-    return min(ample) if ample else max(counts, key=counts.__getitem__, default=None)
+    level = min(ample) if ample else max(counts, key=counts.__getitem__, default=None)
+    return folders_at(root, cases, level) if level else []
 
 
 def joining_level(root: Path, cases: Sequence[Case], patients: Sequence[str]) -> int | None:
@@ -62,25 +82,21 @@ def _patient_counts(root: Path, cases: Sequence[Case], *, may_be_named: bool) ->
         places = [
             folders[:level]
             for folders, case in paths
-            if len(folders) >= level and not _is_class(case, folders[level - 1])
+            if len(folders) >= level and not is_class_of(case, folders[level - 1])
         ]
         if 2 * len(places) > len(paths) and (count := _count_patients(places, may_be_named=may_be_named)):
             counts[level] = count
     return counts
 
 
-def with_folder_patients(folder: Folder, root: Path, level: int) -> Folder:
-    """Make the folders of a level the patients of the cases in them."""
-
-    def assign(case: Case) -> Case:
-        folders = folders_of(root, case.files[0]) if case.files else ()
-        return replace(case, patient=folders[level - 1]) if len(folders) >= level else case
-
-    folder = replace(folder, cases=tuple(map(assign, folder.cases)), test_cases=tuple(map(assign, folder.test_cases)))
-    return folder.with_source("patients", f"the folders of level {level}")
+def folders_at(root: Path, cases: Sequence[Case], level: int) -> list[str | None]:
+    """Return each case's folder at a level, if it lies that deep."""
+    paths = [folders_of(root, case.files[0]) if case.files else () for case in cases]
+    return [folders[level - 1] if len(folders) >= level else None for folders in paths]
 
 
-def _is_class(case: Case, name: str) -> bool:
+def is_class_of(case: Case, name: str) -> bool:
+    """Return whether a folder is named after one of a case's classes."""
     return class_name(name) in map(class_name, case.classes.values())
 
 

@@ -11,12 +11,11 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, notice_about
-from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.names import CaseNames, normal_name
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.patient_folders import joining_level, with_folder_patients
+from fedward_imaging.datasets.splits.patient_folders import is_class_of, joining_level
 from fedward_imaging.datasets.splits.visits import suspected_visits
-from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose, unseparated
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -24,6 +23,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _REMEDY = 'Give "patientPattern" or "patients" in dataset.json, or set data.patientPattern.'
+_SHARED_FOLDER = "cases that share a folder may belong to the same patient and fall on both sides of the split"
 
 _log = logging.getLogger(__name__)
 
@@ -58,30 +58,20 @@ def group_cases(cases: Sequence[Case], pattern: str | None) -> list[str]:
     return patients
 
 
-def with_patients(folder: Folder, description: Description) -> Folder:
-    """Set the patients that dataset.json declares; its map takes precedence over its pattern, and that over folders."""
-    if description.patient_level:
-        folder = with_folder_patients(folder, description.folder, description.patient_level)
-        if not any(case.patient for case in folder.cases):
-            raise invalid('has a "patientFolder" below the deepest folder; count from 1 for those beside it')
+def declared_patients(folder: Folder, description: Description) -> list[str | None]:
+    """Return the patient that dataset.json's map, or else its pattern, gives each case and then each test case.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if they fit no case.
+    """
+    cases = folder.cases + folder.test_cases
     pattern = description.patient_pattern
-    if not pattern and not description.patients:
-        return folder
-    names = CaseNames(case.name for case in folder.cases + folder.test_cases)
+    names = CaseNames(case.name for case in cases)
     listed = {names.resolve(name): patient for name, patient in description.patients.items()}
-
-    def by_folder(case: Case) -> str | None:
-        return case.patient if description.patient_level else None
-
-    def assign(case: Case) -> Case:
-        matched = _match(pattern, case.name) if pattern else None
-        return replace(case, patient=listed.get(normal_name(case.name), matched) or by_folder(case))
-
-    cases = tuple(map(assign, folder.cases))
-    if not any(case.patient for case in cases):
+    found = [listed.get(normal_name(case.name)) or (_match(pattern, case.name) if pattern else None) for case in cases]
+    if (pattern or listed) and not description.patient_level and not any(found[: len(folder.cases)]):
         raise invalid('has "patients" or a "patientPattern" that fit no case; use the names of cases, without folder')
-    folder = replace(folder, cases=cases, test_cases=tuple(map(assign, folder.test_cases)))
-    return folder.with_source("patients", DESCRIPTION)
+    return found
 
 
 def describe_patients(folder: Folder, data: Data) -> str:
@@ -111,22 +101,30 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         missed = [case.name for case in cases if not case.patient and not _match(pattern or _BRATS_OR_BIDS, case.name)]
         message = "the pattern or map of patients misses cases, which count as one patient each"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
-    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name) and not _counts_class(case)})
+    names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
     message = "cases may belong to the same patient and fall on both sides of the split"
     return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
 
 
-def _counts_class(case: Case) -> bool:
-    """Return whether a case is named after its class and a number, as benign_7 is."""
-    match = re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name)
-    return match is not None and class_name(match[1]) in map(class_name, case.classes.values())
+def _counting_classes(cases: Sequence[Case]) -> set[str]:
+    """Return the names that only count the cases of a class: benign_7, or gg (7) if its whole folder is named so."""
+    stems = {case.name: match[1] for case in cases if (match := re.fullmatch(r"(\D+?)[\W_]+\d+\)?", case.name))}
+    names = set()
+    by_folder = defaultdict(list)
+    for case in cases:
+        if case.name in stems and is_class_of(case, stems[case.name]):
+            names.add(case.name)
+        elif case.files and is_class_of(case, case.files[0].parent.name):
+            by_folder[case.files[0].parent].append(case.name)
+    for members in by_folder.values():
+        if members[0] in stems and len(set(map(stems.get, members))) == 1:
+            names.update(members)
+    return names
 
 
-def folder_notices(folder: Folder, cases: Sequence[Case], pattern: str | None) -> tuple[Notice, ...]:
-    """Warn about scans to classify that lie in folders like those of patients, if nothing gives their patients."""
-    base = folder.description.parent if folder.description else folder.root
-    is_known = pattern or any(case.patient or _match(_BRATS_OR_BIDS, case.name) for case in cases)
-    return shared_folder_notices(base, cases) if base and folder.targets and not is_known else ()
+def is_about_folders(notice: Notice) -> bool:
+    """Return whether a warning is that of `shared_folder_notices`."""
+    return notice.message == _SHARED_FOLDER
 
 
 def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
@@ -135,7 +133,7 @@ def shared_folder_notices(base: Path, cases: Sequence[Case]) -> tuple[Notice, ..
     return notice_about(
         [case.name for case in cases] if level else [],
         NoticeCode.SAME_PATIENT_SUSPECTED,
-        "cases that share a folder may belong to the same patient and fall on both sides of the split",
+        _SHARED_FOLDER,
         "If these folders are patients, add to dataset.json:",
         setting("patientFolder", level),
     )

@@ -5,8 +5,9 @@ from __future__ import annotations
 import csv
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -14,8 +15,7 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALID
 from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
-from fedward_imaging.datasets.splits.split_names import folder_side
-from fedward_imaging.datasets.words import folders_of
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -31,29 +31,6 @@ _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
-def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
-    """Return the side that each case's folders give, if they divide the cases at all."""
-    sides = [folder_side(folders_of(root, case.files[0])) if case.files else None for case in cases]
-    is_divided = len(set(sides) - {None}) > 1 and (TRAINING in sides or None in sides)
-    return sides if is_divided else [None] * len(cases)
-
-
-def with_folder_sides(folder: Folder, root: Path) -> Folder:
-    """Set the sides that folders such as train and test give."""
-    sides = sides_of_folders(root, folder.cases)
-    if not any(sides):
-        return folder
-    cases = with_open_validation([replace(case, side=side) for case, side in zip(folder.cases, sides, strict=True)])
-    return replace(folder, cases=tuple(cases)).with_source("split", "the folders")
-
-
-def with_open_validation(cases: Sequence[Case]) -> list[Case]:
-    """Leave the training cases undecided if no case is for validation, so that some of them become that."""
-    if any(case.side == VALIDATION for case in cases):
-        return list(cases)
-    return [replace(case, side=None) if case.side == TRAINING else case for case in cases]
-
-
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
     """Set the sides that a folder's split.json gives, if it has one."""
     if not os.path.lexists(folder / SPLIT):
@@ -65,34 +42,43 @@ def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
     return _follow(SPLIT, cases, listed[TRAINING], listed[VALIDATION], listed.get(TEST, ()))
 
 
-def with_sides(folder: Folder, description: Description) -> Folder:
-    """Set the sides that the files beside dataset.json give. The root's split.json is read when dividing."""
+def declared_split(folder: Folder, description: Description) -> list[Proposal]:
+    """Propose the split that the files beside dataset.json give. The root's split.json is read when dividing.
 
-    def follow(source: str, cases: Sequence[Case]) -> Folder:
-        if [case.side for case in cases] == [case.side for case in folder.cases]:
-            return folder
-        return replace(folder, cases=tuple(cases)).with_source("split", source)
-
-    if folder.format not in LISTED_FORMATS:
-        lists = listed_sides(folder, description)
-        folder = follow(DESCRIPTION, _follow_lists(lists, folder.cases) if lists else folder.cases)
-    elif any(case.side for case in folder.cases):
-        folder = folder.with_source("split", DESCRIPTION)
-    for place in dict.fromkeys((description.folder, folder.root or description.folder)):
-        if (place / _TABLE).exists():
-            folder = follow(_TABLE, _follow_table(place / _TABLE, folder.cases))
-    entries = description.document.get("training")
-    lists_folds = isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
-    has_folds = lists_folds or (description.folder / _FOLDS).exists()
-    if description.fold is not None and not lists_folds:
-        folder = follow(_FOLDS, _follow_fold(description.folder / _FOLDS, description.fold, folder.cases))
+    Raises:
+        RefusedError: one cannot be followed, or trains on cases that another holds out.
+    """
+    steps: list[tuple[str, Callable[[Sequence[Case]], Sequence[Case]]]] = []
+    if folder.format not in LISTED_FORMATS and (lists := listed_sides(folder, description)):
+        steps.append((DESCRIPTION, partial(_follow_lists, lists)))
+    places = dict.fromkeys((description.folder, folder.root or description.folder))
+    steps += [(_TABLE, partial(_follow_table, place / _TABLE)) for place in places if (place / _TABLE).exists()]
+    if description.fold is not None and not _lists_folds(description):
+        steps.append((_FOLDS, partial(_follow_fold, description.folder / _FOLDS, description.fold)))
     if description.folder != folder.root:
-        folder = follow(SPLIT, follow_split_json(description.folder, folder.cases))
-    notices = folder.notices
-    if has_folds and description.fold is None:
-        message = "the data set has cross-validation folds, but chooses none, so they do not decide the split"
-        notices += (Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, 'Set "validationFold" in dataset.json.'),)
-    return replace(folder, notices=notices)
+        steps.append((SPLIT, partial(follow_split_json, description.folder)))
+    cases: Sequence[Case] = folder.cases
+    proposals = []
+    for source, follow in steps:
+        before = [case.side for case in cases]
+        cases = follow(cases)
+        if [case.side for case in cases] != before:
+            proposals = propose(Topic.SPLIT, Rank.DECLARATION, source, [(case, case.side) for case in cases])
+    return proposals
+
+
+def fold_notices(description: Description) -> tuple[Notice, ...]:
+    """Warn about cross-validation folds of which none is chosen."""
+    has_folds = _lists_folds(description) or (description.folder / _FOLDS).exists()
+    if not has_folds or description.fold is not None:
+        return ()
+    message = "the data set has cross-validation folds, but chooses none, so they do not decide the split"
+    return (Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, 'Set "validationFold" in dataset.json.'),)
+
+
+def _lists_folds(description: Description) -> bool:
+    entries = description.document.get("training")
+    return isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
 
 
 def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:

@@ -46,3 +46,8 @@ def is_container(name: str) -> bool:
     words = folder_words(name)
     is_plain = all(side_named(word) or OF_IMAGES.fullmatch(word) or word == "set" for word in words)
     return bool(side_named(name) or OF_IMAGES.fullmatch(name) or (len(words) > 1 and is_plain))
+
+
+def side_of_text(text: str) -> str | None:
+    """Return the side of a text that is known to name one, which may also be short, as nnU-Net's Tr and Ts."""
+    return side_named(text) or side_within(text) or _SHORT_SIDES.get(caseless(text))

@@ -13,18 +13,24 @@ _VISIT_LETTERS = ("a", "b", "c", "l", "r")
 """These count visits or name sides."""
 _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 """A serial number has three characters or more, and is no year or date."""
+_TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")
+"""A barcode of The Cancer Genome Atlas begins with the centre and the patient."""
 _MOST_VISITS = 20
 """Larger groups whose common name has no number are rather centres or diagnoses than patients."""
 
 
 def suspected_visits(names: Sequence[str]) -> list[str]:
     """Return the names that share their patient's part with another, in order."""
+    barcodes = {name: match[0] for name in names if (match := _TCGA_PATIENT.search(name))}
+    sizes = Counter(barcodes.values())
+    repeated = [name for name, patient in barcodes.items() if sizes[patient] > 1]
+    names = [name for name in names if name not in barcodes]
     originals = {_code_as_number(name, letters): name for name, letters in _code_letters(names).items()}
     numbered = list(originals)
     suspects = set(_share_all_but_last_part(numbered))
     if not _are_first_visits(names):
         suspects.update(_share_first_number(numbered))
-    return sorted(originals[name] for name in suspects)
+    return sorted([*repeated, *(originals[name] for name in suspects)])
 
 
 def _are_first_visits(names: Sequence[str]) -> bool:

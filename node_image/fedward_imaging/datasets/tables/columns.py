@@ -77,6 +77,14 @@ def declared_column(table: Table, name: str, role: str) -> int:
     return column
 
 
+def column_for(table: Table, role: str, usual: re.Pattern[str], description: Description) -> int | None:
+    """Return the column of the "patient" or the "split": the declared one if this table has it, else by its name."""
+    name = description.columns.get(role)
+    if name and has_column(table, name):
+        return declared_column(table, name, role)
+    return only_column(table, columns_with(table, usual), f"the {role}")
+
+
 def target_column(table: Table, target: str) -> int:
     """Return the position of a target's column.
 

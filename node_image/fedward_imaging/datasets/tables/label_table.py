@@ -90,22 +90,15 @@ def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if a column is missing or ambiguous; NoScanNamedError is one.
     """
-    # Another table may have the patients or the split.
-    named = {
-        role: name for role, name in description.columns.items() if role == "scan" or columns.has_column(table, name)
-    }
-    declared = {role: columns.declared_column(table, name, role) for role, name in named.items()}
-
-    def column_for(role: str, pattern: re.Pattern[str]) -> int | None:
-        found = [declared[role]] if role in declared else columns.columns_with(table, pattern)
-        return columns.only_column(table, found, f"the {role}")
-
-    patient = column_for("patient", columns.PATIENT)
-    split = column_for("split", columns.SPLIT)
+    scan = (
+        columns.declared_column(table, description.columns["scan"], "scan") if "scan" in description.columns else None
+    )
+    patient = columns.column_for(table, "patient", columns.PATIENT, description)
+    split = columns.column_for(table, "split", columns.SPLIT, description)
     positions = {target: columns.target_column(table, target) for target in targets}
     for is_loose in (False, True):
         search = _CaseColumns(table, index, patient, is_loose)
-        candidates = [declared["scan"]] if "scan" in declared else search.candidates({*positions.values()})
+        candidates = [scan] if scan is not None else search.candidates({*positions.values()})
         if (case := next(filter(search.matches, candidates), None)) is not None:
             return Layout(case, patient, split, positions, is_loose)
     detail = f"names no scan of the folder below its header in line {table.header.line}"

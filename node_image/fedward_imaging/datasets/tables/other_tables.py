@@ -10,9 +10,10 @@ from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Folder, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
 from fedward_imaging.datasets.splits.split_files import SPLIT
 from fedward_imaging.datasets.splits.split_names import side_within
 from fedward_imaging.datasets.tables import columns
@@ -20,18 +21,56 @@ from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
-from fedward_imaging.datasets.tables.table_search import Candidates
+from fedward_imaging.datasets.tables.table_search import Candidates, are_sides, find_tables, table_side
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
 
 _MOST_LISTS = 32
 _START_OF_LIST = 4096
-"""Characters."""
+_LONGEST_LIST = 1 << 20
+"""Both are numbers of characters."""
 
 
-def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, description: Description) -> Folder:
-    """Take patients and sides from the columns that dataset.json names, and warn of those that it does not.
+def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
+    """Propose the patients and sides of the first table that names most scans. Any other may serve another purpose.
+
+    Returns:
+        The folder with that table and the warnings about others, and the proposals.
+    """
+    root = folder.root
+    assert root is not None
+    index = RowIndex(root, [replace(case, side=None) for case in folder.cases])
+    ignored = () if description.tables or description.columns else (RefusedError,)
+    choices: list[Sequence[Table]] = []
+    warned = folder
+    with suppress(*ignored):
+        candidates = find_tables(root, files, description, [])
+        for fault in candidates.faults:
+            warned = with_lost_columns(warned, fault.columns, fault)
+        choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
+        sided = [table for table in candidates.tables if table_side(root, table.path)]
+        if not candidates.are_chosen and len(sided) > 1 and are_sides(root, [table.path for table in sided]):
+            choices.insert(0, sided)
+    for tables in choices:
+        try:
+            reading = read_rows(tables, index, {}, description)
+        except (NoScanNamedError, *ignored) as refused:
+            if warned is folder:
+                warned = with_unread_table(folder, tables[0], index, refused)
+            continue
+        names_most = 2 * sum(bool(case.lines) for case in reading.cases) > len(folder.cases)
+        if names_most and (reading.proposals or reading.notices or description.columns):
+            gives_patients = any(each.topic is Topic.PATIENTS for each in reading.proposals)
+            recorded = reading.record_in(folder if gives_patients else warned)
+            return replace(recorded, cases=tuple(reading.cases)), list(reading.proposals)
+    return warned, []
+
+
+def read_beside_classes(
+    folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
+) -> tuple[Folder, list[Proposal]]:
+    """Propose patients and sides from the columns that dataset.json names, and warn of those that it does not.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -39,6 +78,7 @@ def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, de
     assert folder.root is not None
     own = {table.path for table in folder.tables}
     index = RowIndex(folder.root, [replace(case, side=None, lines=(), table=None) for case in folder.cases])
+    proposals: list[Proposal] = []
     for table in candidates.tables:
         if table.path in own:
             continue
@@ -47,7 +87,11 @@ def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, de
             if not folder.table:
                 folder = replace(folder, notices=folder.notices + _target_notices(table, index, wanted))
             reading = read_rows([table], index, {}, description)
-            folder = _follow(folder, reading, description) if is_declared else _warn(folder, reading)
+            if is_declared:
+                proposals = _declared_columns(folder, reading, description) + proposals
+                folder = replace(folder, tables=(*folder.tables, table))
+            else:
+                folder = _warn(folder, reading)
         except RefusedError as refused:
             if is_declared:
                 raise
@@ -55,7 +99,10 @@ def with_other_tables(folder: Folder, candidates: Candidates, wanted: Wanted, de
     for fault in candidates.faults:
         folder = with_lost_columns(folder, fault.columns, fault)
     check_declared_columns(folder, description)
-    return replace(folder, notices=tuple(dict.fromkeys(folder.notices)))
+    notices = list(dict.fromkeys(folder.notices))
+    if any(each.topic is Topic.PATIENTS for each in proposals):
+        notices = [each for each in notices if each.code != NoticeCode.SAME_PATIENT_SUSPECTED]
+    return replace(folder, notices=tuple(notices)), proposals
 
 
 def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: RefusedError) -> Folder:
@@ -89,21 +136,30 @@ def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
         return folder
     index = RowIndex(folder.root, folder.cases)
     read = {table.path for table in folder.tables}
-    lists = [path for path in files if path.suffix.lower() in (".txt", ".csv") and path not in read]
-    held_out = (path for path in lists if side_within(path.stem) in (VALIDATION, TEST))
+    texts = [path for path in files if path.suffix.lower() in (".txt", ".csv")]
+    held_out = (path for path in texts if path not in read and side_within(path.stem) in (VALIDATION, TEST))
     is_warned = any(each.code == NoticeCode.SPLIT_NOT_APPLIED for each in folder.notices)
     classified = {position for position, case in enumerate(folder.cases) if case.classes or not folder.targets}
-    if is_warned or all(classified.isdisjoint(_listed_scans(path, index)) for path in islice(held_out, _MOST_LISTS)):
+
+    def holds_out(path: Path) -> bool:
+        scans = classified & _listed_scans(path, index, _START_OF_LIST)
+        if scans and side_within(path.stem) == TEST:
+            # A test set with its own numbering repeats names of the training list, and means other files.
+            for other in islice((each for each in texts if side_within(each.stem) == TRAINING), _MOST_LISTS):
+                scans -= _listed_scans(other, index, _LONGEST_LIST)
+        return bool(scans)
+
+    if is_warned or not any(map(holds_out, islice(held_out, _MOST_LISTS))):
         return folder
     message = "cases are split by Fedward, although a file that is named like a side of a split lists some of them"
     remedy = f'To keep that split, list the cases under "training", "validation" and "test" in a {SPLIT}.'
     return replace(folder, notices=(*folder.notices, Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy)))
 
 
-def _listed_scans(path: Path, index: RowIndex) -> set[int]:
+def _listed_scans(path: Path, index: RowIndex, length: int) -> set[int]:
     """Return the scans that the first lines of a text file begin with."""
     with suppress(OSError), path.open(encoding="utf-8-sig", errors="replace") as file:
-        lines = file.read(_START_OF_LIST).splitlines()
+        lines = file.read(length).splitlines()
         names = {name for line in lines for name in (line.strip(), re.split(r"[,;\s]", line)[0]) if name}
         return {position for name in names for position in index.find(name)}
     return set()
@@ -124,17 +180,11 @@ def _lacking(folder: Folder, description: Description) -> dict[str, str]:
     }
 
 
-def _follow(folder: Folder, reading: Reading, description: Description) -> Folder:
+def _declared_columns(folder: Folder, reading: Reading, description: Description) -> list[Proposal]:
     [table] = reading.tables
     roles = {role for role, name in _lacking(folder, description).items() if columns.has_column(table, name)}
-    cases = list(folder.cases)
-    for position, row in enumerate(reading.cases):
-        if "patient" in roles and row.patient:
-            cases[position] = replace(cases[position], patient=row.patient)
-        if "split" in roles and row.side:
-            cases[position] = replace(cases[position], side=row.side)
-    sources = {"patients" if role == "patient" else role: table.path.name for role in roles}
-    return replace(folder, cases=tuple(cases), tables=(*folder.tables, table), sources={**folder.sources, **sources})
+    topics = {Topic.PATIENTS if role == "patient" else Topic.SPLIT for role in roles}
+    return [replace(each, rank=Rank.LABEL_TABLE) for each in reading.proposals if each.topic in topics]
 
 
 def _warn(folder: Folder, reading: Reading) -> Folder:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.words import Words, folders_of, words_of
+from fedward_imaging.datasets.words import Words, folders_of, relative_path, words_of
 from fedward_protocol.datasets.identifiers import caseless
 from fedward_protocol.datasets.name_index import Named, NameIndex
 
@@ -54,7 +54,7 @@ class RowIndex:
     @cached_property
     def _names(self) -> NameIndex:
         def named(scan: Case) -> Named:
-            files = ["/".join((*folders_of(self.root, path), path.name)) for path in scan.files]
+            files = [relative_path(self.root, path) for path in scan.files]
             return Named([scan.name], [scan.patient or ""], files)
 
         return NameIndex(map(named, self.scans), stem_of)

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
+from itertools import islice, zip_longest
 
-from fedward_imaging.datasets.cases import Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.cases import Case, Folder, Notice
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.patients import shared_folder_notices
-from fedward_imaging.datasets.splits.split_files import sides_of_folders
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.finding_lists import findings_in, listed_targets, with_finding_columns
 from fedward_imaging.datasets.tables.label_table import Layout, check_header, layout_of, possible_targets, with_rows
@@ -21,7 +20,6 @@ from fedward_imaging.datasets.tables.table_search import declared_name, table_si
 from fedward_imaging.datasets.tables.unused_columns import unclear_cell_notices, unused_column_notices
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
 from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.notices import NoticeCode
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +32,7 @@ class Reading:
         findings: for those targets, that column.
         tables: with a further column for each finding.
         sources, columns: as in `Folder`.
+        proposals: the patients and the split that they give.
     """
 
     cases: list[Case]
@@ -43,6 +42,7 @@ class Reading:
     notices: tuple[Notice, ...]
     sources: Mapping[str, str]
     columns: Mapping[str, tuple[str, ...]]
+    proposals: Sequence[Proposal] = ()
 
     def record_in(self, folder: Folder) -> Folder:
         """Add the tables, and what was found about them, to a folder."""
@@ -117,13 +117,16 @@ def read_rows(
                 cases[position] = placed
     names = listed(table.path.name for table in tables)
     sources = {"classes": names} if wanted else {}
-    if any(case.patient != scan.patient for case, scan in zip(cases, index.scans, strict=False)):
-        sources["patients"] = names
-    if any(case.side != scan.side for case, scan in zip(cases, index.scans, strict=False)):
-        sources["split"] = names
-    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, _uses(tables[0], layouts[0], lists or {}))
-    reading = _with_folder_sides(reading, index, description)
-    return replace(reading, notices=reading.notices + _notices(reading, layouts[0], index, description))
+    uses = _uses(tables[0], layouts[0], lists or {})
+    # The cases also carry what the scans had before, which is not the table's to propose.
+    pairs = list(zip_longest(cases, index.scans, fillvalue=Case("", {}, None)))
+    patients = [(case, case.patient) for case, scan in pairs if case.patient != scan.patient]
+    sides = [(case, case.side) for case, scan in pairs if case.side != scan.side]
+    rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
+    proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
+    proposals += propose(Topic.SPLIT, rank, names, sides)
+    reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals)
+    return replace(reading, notices=_notices(reading, layouts[0], index, description))
 
 
 def _lists(tables: Sequence[Table], wanted: Wanted) -> dict[str, str]:
@@ -175,24 +178,6 @@ def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Descrip
             raise invalid(f'does not list "{target}" under "targets"; choose one of those, or add it')
 
 
-def _with_folder_sides(reading: Reading, index: RowIndex, description: Description) -> Reading:
-    """Follow folders such as train and test. Beside a labels.csv, which has a column for that, only warn of them."""
-    positions = [position for position, case in enumerate(reading.cases) if case.lines and case.images]
-    labelled = [reading.cases[position] for position in positions]
-    sides = sides_of_folders(index.root, labelled)
-    if not any(sides) or any(case.side for case in labelled):
-        return reading
-    if is_named_labels(reading.tables[0].path) and not description.tables and reading.wanted:
-        message = "cases are split by Fedward, although their folders are named like a split"
-        remedy = 'To keep that split, give train, val or test in a column "split" of the table.'
-        names = [case.name for case in labelled]
-        return replace(reading, notices=notice_about(names, NoticeCode.SPLIT_NOT_APPLIED, message, remedy))
-    cases = list(reading.cases)
-    for position, side in zip(positions, sides, strict=True):
-        cases[position] = replace(cases[position], side=side)
-    return replace(reading, cases=cases, sources={**reading.sources, "split": "the folders"})
-
-
 def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:
     """Return the warnings about the first table; the others have its columns."""
     table = reading.tables[0]
@@ -203,8 +188,6 @@ def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Des
     used = {layout.case, layout.patient, layout.split, *layout.targets.values()}
     unused = [column for column in range(len(table.columns)) if column not in used]
     notices = unused_column_notices(table, unused, cases)
-    if layout.patient is None and "patients" in reading.sources:  # one patient may have several studies
-        notices += shared_folder_notices(description.folder, [case for case in reading.cases if case.lines])
     return notices + unclear_cell_notices(table, reading.wanted, cases, description)
 
 

@@ -12,7 +12,7 @@ from fedward_imaging.datasets.splits.split_names import folder_side
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
 from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels
-from fedward_imaging.datasets.words import folders_of
+from fedward_imaging.datasets.words import folders_of, relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.reasons import Reason, RefusedError
@@ -47,7 +47,8 @@ def find_tables(root: Path, files: Sequence[Path], description: Description, tar
         RefusedError: DATASET_FORMAT_UNKNOWN if one that is chosen, or that has a target's column, cannot be read.
     """
     names = [*targets, *description.columns.values()]
-    if chosen := _declared(files, description) or _named(root, files, description):
+    declared = declared_tables(files, description, description.tables, "labelTable")
+    if chosen := declared or _named(root, files, description):
         return Candidates(tuple(read_label_table(path, names) for path in chosen), are_chosen=True)
     tables = []
     faults = []
@@ -93,16 +94,17 @@ def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], des
 
 def declared_name(path: Path, description: Description) -> str:
     """Return a table's path as dataset.json gives it."""
-    return "/".join((*folders_of(description.folder, path), path.name))
+    return relative_path(description.folder, path)
 
 
-def _declared(files: Sequence[Path], description: Description) -> list[Path]:
-    if not description.tables:
+def declared_tables(files: Sequence[Path], description: Description, tables: Sequence[str], key: str) -> list[Path]:
+    """Return the tables that a field of dataset.json names."""
+    if not tables:
         return []
     by_name = {declared_name(path, description): path for path in files}
-    names = [name.replace("\\", "/").removeprefix("./") for name in description.tables]
+    names = [name.replace("\\", "/").removeprefix("./") for name in tables]
     if not by_name.keys() >= set(names):
-        raise invalid('has a "labelTable" that is not in the folder; give its path from dataset.json, with its ending')
+        raise invalid(f'has a "{key}" that is not in the folder; give its path from dataset.json, with its ending')
     return [by_name[name] for name in dict.fromkeys(names)]
 
 

@@ -16,6 +16,7 @@ from fedward_imaging.datasets.voxels.shades import distinct_values as distinct_v
 from fedward_imaging.datasets.voxels.shades import is_almost_black_and_white as is_almost_black_and_white
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.image_file import ImageFile, unreadable
+from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -46,6 +47,9 @@ def read_label_map(case: Case, labels: Labels, undrawn: tuple[str, ...] = ()) ->
     """
     if case.fault:
         raise RefusedError(*case.fault)
+    if case.is_blank:
+        scan = read_file(case.image_files[0])
+        return _Canvas(scan, labels).finish(set())
     if case.masks:
         return _read_masks(case, labels)
     if case.label is None:

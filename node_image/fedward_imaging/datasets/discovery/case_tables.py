@@ -1,0 +1,173 @@
+"""List the cases of a table with the columns "image" and "mask", for files whose names follow no pattern."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import product
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Unused, Volume, notice_about
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
+from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
+from fedward_imaging.datasets.discovery.mask_content import evenly
+from fedward_imaging.datasets.files import image_files
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.tables import columns
+from fedward_imaging.datasets.tables.label_table import read_label_table, side_in
+from fedward_imaging.datasets.tables.row_index import RowIndex
+from fedward_imaging.datasets.tables.table import Row, Table
+from fedward_imaging.datasets.tables.table_search import are_sides, declared_tables, readable_tables, table_side
+from fedward_imaging.datasets.words import relative_path
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import RefusedError
+
+IMAGE = "image"
+MASK = "mask"
+MASK_LABEL = "mask_label"
+"""The column with the label that a mask shows. One that is named "label" usually holds classes."""
+
+_SAMPLE = 200
+
+
+class _Images:
+    """Finds the file that a cell means."""
+
+    def __init__(self, base: Path, files: Sequence[Path]) -> None:
+        self.base = base
+        self.paths = image_files(files)
+        self._known = set(self.paths)
+        self._index = RowIndex(base, [Case(stem_of(path.name), {IMAGE: Volume(path)}, None) for path in self.paths])
+
+    def find(self, table: Table, cell: str, *, is_mask: bool) -> list[Path]:
+        for folder in (table.path.parent, self.base):
+            if (path := folder / cell.replace("\\", "/")) in self._known:
+                return [path]
+        found = [self.paths[position] for position in self._index.find(cell)] if cell else []
+        return [path for path in found if is_named_mask(self.base, path) == is_mask] or found
+
+    def only(self, table: Table, row: Row, column: int, *, is_mask: bool) -> Path | None:
+        found = self.find(table, columns.identifier_in(table, row, column), is_mask=is_mask)
+        if len(found) > 1:
+            detail = f"has a name in line {row.line} that fits {len(found)} files"
+            raise table.invalid(f"{detail}; give the file with its folder and ending")
+        return found[0] if found else None
+
+
+def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
+    """Return the cases of the tables that dataset.json gives as "caseTable".
+
+    Rows with the same image, or with the same "case" if there is a column "channel", make one case.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN, with line and cause.
+    """
+    images = _Images(description.folder, files)
+    paths = declared_tables(files, description, description.case_tables, "caseTable")
+    are_splits = len(paths) > 1 and are_sides(description.folder, paths)
+    entries: dict[object, Entry] = {}
+    lost = []
+    for path in paths:
+        table = read_label_table(path, [MASK, description.mask_column or MASK, *description.columns.values()])
+        positions = _columns(table, description)
+        side = table_side(description.folder, path) if are_splits else None
+        for row in table.rows:
+            scan = images.only(table, row, positions[IMAGE], is_mask=False)
+            has_mask = bool(columns.class_in(row.cells[positions[MASK]]))
+            mask = images.only(table, row, positions[MASK], is_mask=True) if has_mask else None
+            if scan is None or scan == mask or (has_mask and mask is None):
+                lost.append(f"{path.name}, line {row.line}")
+                continue
+            values = ({SPLIT: side} if side else {}) | _values(table, row, positions)
+            channel = channel_of(values.pop(CHANNEL, ""), description)
+            label = values.pop(LABEL, "")
+            if (mask and LABEL in positions and not label) or (channel and CASE not in values):
+                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}; fill it in')
+            entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, Entry(values))
+            if entry.values != values:
+                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}; keep one")
+            if (channel, scan) not in entry.scans:
+                entry.scans.append((channel, scan))
+            if mask and (label, mask) not in entry.masks:
+                entry.masks.append((label, mask))
+    if not entries:
+        raise table.invalid("has no row whose image and mask are in the folder; give their paths from the table")
+    found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
+    message = "rows of the table of cases name a file that is not in the folder, and are left out"
+    notices = notice_about(lost, NoticeCode.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
+    unused = dict.fromkeys(images.paths, Unused.NO_CASE)
+    return replace(found, notices=found.notices + notices, unused=unused, tables=tuple(paths))
+
+
+def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
+    """Return the header and the rows of a table in the folder `base` that lists these cases."""
+    rows = []
+    for case in cases:
+        has_channels = len(case.image_files) > 1
+        scans = {volume.path: channel if has_channels else "" for channel, volume in case.images.items()}
+        masks = [(label, relative_path(base, path)) for label, path in mask_files(case)]
+        for (scan, channel), (label, mask) in product(scans.items(), masks or [("", "")]):
+            rows.append([case.name, relative_path(base, scan), channel, mask, label])
+    return [[CASE, IMAGE, CHANNEL, MASK, MASK_LABEL], *rows]
+
+
+def linking_tables(root: Path, description: Description, files: Sequence[Path]) -> Iterator[dict[str, str]]:
+    """Yield the fields of dataset.json for each table that has a column of scans and one of masks."""
+    paths = readable_tables(root, files)
+    images = _Images(description.folder, files if paths else [])
+    for path in paths:
+        with suppress(RefusedError):  # nothing shows that it lists cases
+            for scan, mask in _linked_columns(read_label_table(path, [MASK]), images):
+                fields = {"caseTable": relative_path(description.folder, path)}
+                is_usual = (class_name(scan), class_name(mask)) == (IMAGE, MASK)
+                yield fields if is_usual else fields | {"scanColumn": scan, "maskColumn": mask}
+
+
+def _linked_columns(table: Table, images: _Images) -> list[tuple[str, str]]:
+    def files_in(column: int, *, is_mask: bool) -> set[Path]:
+        cells = [cell for cell in evenly(table.values(column), _SAMPLE) if not cell.isdecimal()]
+        found = (images.find(table, cell, is_mask=is_mask) for cell in cells)
+        return {paths[0] for paths in found if len(paths) == 1}
+
+    scans = {}
+    masks = {}
+    for column, name in enumerate(table.columns):
+        if name and (paths := files_in(column, is_mask=mentions_masks(name))):
+            if mentions_masks(name) or all(is_named_mask(images.base, path) for path in paths):
+                masks[name] = paths
+            else:
+                scans[name] = paths
+    return [(scan, mask) for scan in scans for mask in masks if 2 * len(scans[scan] & masks[mask]) < len(masks[mask])]
+
+
+def _columns(table: Table, description: Description) -> dict[str, int]:
+    names = {IMAGE: description.columns.get("scan", IMAGE), MASK: description.mask_column or MASK}
+    if not all(columns.has_column(table, name) for name in names.values()):
+        detail = 'lacks the column "image" or "mask"; give their names as "scanColumn" and "maskColumn" in dataset.json'
+        raise columns.ColumnMissingError(table, detail)
+    names |= {CHANNEL: CHANNEL, LABEL: MASK_LABEL, CASE: CASE}
+    positions: dict[str, int | None] = {
+        role: columns.declared_column(table, name, role)
+        for role, name in names.items()
+        if columns.has_column(table, name)
+    }
+    positions[PATIENT] = columns.column_for(table, PATIENT, columns.PATIENT, description)
+    positions[SPLIT] = columns.column_for(table, SPLIT, columns.SPLIT, description)
+    return {
+        role: position
+        for role, position in positions.items()
+        if position is not None and (role != LABEL or table.values(position))
+    }
+
+
+def _values(table: Table, row: Row, positions: dict[str, int]) -> dict[str, str]:
+    roles = [role for role in (PATIENT, CASE, CHANNEL, LABEL) if role in positions]
+    values = {role: columns.identifier_in(table, row, positions[role]) for role in roles}
+    if SPLIT in positions:
+        values[SPLIT] = side_in(table, row, positions[SPLIT])
+    return {role: value for role, value in values.items() if columns.class_in(value)}

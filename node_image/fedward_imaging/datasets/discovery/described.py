@@ -1,0 +1,192 @@
+"""List the cases that "scanPath" and "maskPath" of dataset.json describe. No file is opened, and nothing is guessed."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TEST, VALIDATION, Notice, Unused, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
+from fedward_imaging.datasets.files import count_kinds, image_files
+from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIENT, SPLIT, PathPattern, Values
+from fedward_imaging.datasets.refusals import with_example
+from fedward_imaging.datasets.splits.split_names import side_of_text
+from fedward_imaging.datasets.words import relative_path
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import RefusedError
+
+_Key = tuple[str, ...]
+"""The values of the placeholders that the patterns of scans and masks both have."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Fit:
+    """How a file fits a pattern.
+
+    Attributes:
+        readings: by their key, the preferred ones first.
+        fixed_length: the number of characters of its path that dataset.json spells out.
+    """
+
+    readings: Mapping[_Key, Sequence[Values]]
+    fixed_length: int
+
+    def choose(self, wanted: Collection[_Key]) -> tuple[_Key, Sequence[Values]]:
+        """Return the first key that is wanted, or else the first of all, with its readings."""
+        key = next((key for key in self.readings if key in wanted), next(iter(self.readings)))
+        return key, self.readings[key]
+
+
+def described_cases(description: Description, files: Sequence[Path]) -> CaseList:
+    """Return the scans that fit the patterns, each with the masks that have its values.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if no scan fits, or a mask belongs to several.
+    """
+    paths = {path: relative_path(description.folder, path) for path in image_files(files)}
+    paths = {path: text for path, text in paths.items() if not text.startswith("../")}
+    scans, masks = _scans_and_masks(paths, description)
+    if not scans:
+        raise nothing_fits("scanPath", description, files)
+    drawn = {key for fit in masks.values() for key in fit.readings}
+    owners: dict[_Key, dict[object, Entry]] = defaultdict(dict)
+    for path, fit in scans.items():
+        key, (reading, *_) = fit.choose(drawn)
+        values = {name: value for name, value in reading.items() if name != CHANNEL}
+        identity = frozenset(values.items()) if CHANNEL in reading else path
+        owners[key].setdefault(identity, Entry(values)).scans.append((reading.get(CHANNEL, ""), path))
+    strays = []
+    for path, fit in masks.items():
+        key, (reading, *_) = fit.choose(owners)
+        if key in owners:
+            _add_mask(_only_owner(list(owners[key].values()), path, paths), path, reading, paths)
+        else:
+            strays.append(path)
+    entries = [entry for group in owners.values() for entry in group.values()]
+    found = list_cases(entries, description, DESCRIPTION)
+    others = {path: text for path, text in paths.items() if path not in scans and path not in masks}
+    notices = (
+        *found.notices,
+        *stray_mask_notices(description.folder, strays),
+        *_unknown_split_notices(others.values(), description),
+        *_unclear_patient_notices({paths[path]: fit for path, fit in scans.items()}, drawn, description),
+    )
+    return replace(found, notices=notices, unused=dict.fromkeys(others, Unused.NO_PATTERN))
+
+
+def without_unlabelled_splits(found: CaseList) -> CaseList:
+    """Leave out the test or validation scans if none of them has a mask, as challenges publish them."""
+    unlabelled = {TEST, VALIDATION} - {case.side for case in found.cases if case.label or case.masks}
+    unused = {path: Unused.TEST for case in found.cases if case.side in unlabelled for path in case.files}
+    cases = tuple(case for case in found.cases if case.side not in unlabelled)
+    return replace(found, cases=cases, unused={**found.unused, **unused})
+
+
+def nothing_fits(key: str, description: Description, files: Sequence[Path]) -> RefusedError:
+    """Return the error for a pattern that yields no case."""
+    refused = invalid(
+        f'has a "{key}" that gives no case among {count_kinds(files)}; write the whole path from the folder of '
+        "dataset.json, with the same placeholders for what a scan and its mask have in common"
+    )
+    images = image_files(files)
+    examples = dict.fromkeys(relative_path(description.folder, path) for path in images[:1] + images[-1:])
+    return with_example(refused, f"such as {' and '.join(examples)}") if examples else refused
+
+
+def _scans_and_masks(paths: Mapping[Path, str], description: Description) -> tuple[dict[Path, _Fit], dict[Path, _Fit]]:
+    """A file that fits both patterns, as 1_mask fits {case} and {case}_mask, follows the one that spells out more."""
+    scans = _fits(paths, description.scan_paths, description)
+    masks = _fits(paths, description.mask_paths, description)
+    for path in scans.keys() & masks.keys():
+        if scans[path].fixed_length > masks[path].fixed_length:
+            del masks[path]
+    scanned = {key for fit in scans.values() for key in fit.readings}
+    drawn = {key for fit in masks.values() for key in fit.readings}
+    for path in scans.keys() & masks.keys():
+        # The scan eye_1 fits {case}_{label} too, but there is no scan "eye", and it has masks of its own.
+        is_scan = scanned.isdisjoint(masks[path].readings) and not drawn.isdisjoint(scans[path].readings)
+        del (masks if is_scan else scans)[path]
+    return scans, masks
+
+
+def _fits(paths: Mapping[Path, str], patterns: Sequence[PathPattern], description: Description) -> dict[Path, _Fit]:
+    shared = description.shared_placeholders
+    fits = {}
+    for pattern in sorted(patterns, key=lambda each: -each.fixed_length):
+        fixed_length = pattern.fixed_length
+        for path, text in paths.items():
+            if path in fits or not (readings := _readings(pattern, text, description)):
+                continue
+            by_key = defaultdict(list)
+            for values in readings:
+                by_key[tuple(values.get(name, "") for name in shared)].append(values)
+            declared_channel = readings[0].get(CHANNEL, "") if description.channels and not pattern.given else ""
+            fits[path] = _Fit(by_key, fixed_length + len(declared_channel))
+    return fits
+
+
+def _readings(pattern: PathPattern, text: str, description: Description) -> list[Values]:
+    """Return the readings in which {split} is a split, and {channel} one of the declared channels if there are any."""
+    readings: list[Values] = []
+    for values in map(dict, pattern.readings(text)):
+        if SPLIT in values:
+            values[SPLIT] = side_of_text(values[SPLIT]) or ""
+        if CHANNEL in values:
+            values[CHANNEL] = channel_of(values[CHANNEL], description)
+            if description.channels and not pattern.given and values[CHANNEL] not in description.channels.values():
+                continue
+        if all(values.values()):
+            readings.append(values)
+    return readings
+
+
+def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str]) -> Entry:
+    if len(entries) > 1:
+        refused = invalid(
+            'has a "maskPath" by which a mask belongs to several scans; write what tells these scans apart as a '
+            "placeholder, such as {patient} or {group}, in both patterns"
+        )
+        first, second = (paths[entry.scans[0][1]] for entry in entries[:2])
+        raise with_example(refused, f"{paths[mask]} to {first} and {second}")
+    return entries[0]
+
+
+def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, str]) -> None:
+    """The path of a mask may give a patient, a split or a class that the path of its scan lacks."""
+    given = {name: reading[name] for name in (PATIENT, SPLIT, CLASS) if name in reading}
+    if any(entry.values.get(name, value) != value for name, value in given.items()):
+        refused = invalid('has a "maskPath" that gives a scan two patients, splits or classes; keep one of its masks')
+        raise with_example(refused, paths[mask])
+    entry.values = {**entry.values, **given}
+    entry.masks.append((reading.get(LABEL, ""), mask))
+
+
+def _unknown_split_notices(others: Collection[str], description: Description) -> tuple[Notice, ...]:
+    def has_unknown_split(text: str) -> bool:
+        readings = [values for pattern in description.scan_paths for values in pattern.readings(text)]
+        return bool(readings) and all(SPLIT in values and not side_of_text(values[SPLIT]) for values in readings)
+
+    return notice_about(
+        list(filter(has_unknown_split, others)),
+        NoticeCode.FILES_UNUSED,
+        "scans are left out, because their {split} is not named like train, val or test",
+        "To use them, rename it, or write {group} instead and give the split in a split.json.",
+    )
+
+
+def _unclear_patient_notices(
+    scans: Mapping[str, _Fit], drawn: Collection[_Key], description: Description
+) -> tuple[Notice, ...]:
+    def has_several_patients(fit: _Fit) -> bool:
+        keys = [key for key in fit.readings if key in drawn] or list(fit.readings)
+        return len({values.get(PATIENT) for key in keys for values in fit.readings[key]}) > 1
+
+    return notice_about(
+        [] if description.declares_patients else [text for text, fit in scans.items() if has_several_patients(fit)],
+        NoticeCode.SAME_PATIENT_SUSPECTED,
+        "{patient} fits these paths in several ways, so one patient may count as several",
+        'Write every separator of the name into "scanPath", as in {patient}_{group}_{case}, or give "patientPattern".',
+    )

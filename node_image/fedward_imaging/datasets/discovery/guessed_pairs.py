@@ -1,0 +1,221 @@
+"""Guess which files are scans and masks, and which belong together, in a folder without a description.
+
+Words that dataset.json declares outrank conventional names, and those outrank what the files hold. Where two readings
+fit, the guess stops and offers a description of each.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TEST, Case, Unused, Volume, notice_about
+from fedward_imaging.datasets.description import Description, invalid
+from fedward_imaging.datasets.discovery.case_list import CaseList, stray_mask_notices, with_mask_files
+from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan, without_object_masks
+from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
+from fedward_imaging.datasets.discovery.masks import is_label_file, is_modality
+from fedward_imaging.datasets.discovery.pairing import find_partners
+from fedward_imaging.datasets.discovery.suggestions import Link, Suggestions
+from fedward_imaging.datasets.discovery.unlabelled import (
+    chosen_scans,
+    group_scans,
+    guess_channels,
+    named_path,
+    scan_files,
+)
+from fedward_imaging.datasets.files import image_files
+from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.splits.split_names import folder_side
+from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words
+from fedward_imaging.io.formats import PICTURES, ending_of
+from fedward_protocol.datasets.channels import channel_name, is_ct
+from fedward_protocol.datasets.notices import NoticeCode
+
+_SEVERAL_SCANS = "a mask is named after several scans"
+
+
+@dataclass(frozen=True, slots=True)
+class _Pairing:
+    """Scans, and for each mask the positions of those that fit it."""
+
+    channels: tuple[str, ...]
+    scans: Sequence[Case]
+    masks: Sequence[Path]
+    partners: Mapping[Path, Sequence[int]]
+
+    @property
+    def score(self) -> tuple[int, int]:
+        return sum(len(found) == 1 for found in self.partners.values()), len(self.partners)
+
+    @property
+    def links(self) -> list[Link]:
+        return [(self.scans[index], mask) for mask, found in sorted(self.partners.items()) for index in found]
+
+    @property
+    def drawn(self) -> dict[int, list[Path]]:
+        """The masks by the position of their scan."""
+        drawn = defaultdict(list)
+        for mask, found in sorted(self.partners.items()):
+            for index in found:
+                drawn[index].append(mask)
+        return dict(drawn)
+
+
+def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> CaseList | None:
+    """Return the scans with the masks that are named after them; None if there are none.
+
+    Raises:
+        UndescribedError: a scan has several masks, a mask has several scans, or the scans are of several modalities.
+    """
+    pairing = _first_pairing(root, without_object_masks(image_files(files)), description)
+    if pairing is None:
+        return None
+    suggestions = Suggestions(description, files)
+    pairing = _without_overlays(root, pairing, suggestions)
+    links = pairing.links
+    if cause := _why_unclear(root, pairing, description):
+        raise UndescribedError(cause, lambda: suggestions.for_links(links))
+    if not description.scan_names and (kinds := _modalities(root, links)):
+        cause = "the scans are named after several modalities, which must not be mixed as the cases of one channel"
+        raise UndescribedError(cause, lambda: suggestions.for_scans(kinds))
+    drawn = pairing.drawn
+    labelled = _beside_labelled(root, pairing.scans, drawn)
+    cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
+    others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
+    tests = {path: Unused.TEST for scan in others for path in scan.files if folder_side(folders_of(root, path)) == TEST}
+    notices = notice_about(
+        [scan.name for scan in others if scan.files[0] not in tests],
+        NoticeCode.FILES_UNUSED,
+        "images have no mask, nor has any that is named like them, so they are left out",
+        'If they are cases, name their masks after them, or give "scanPath" and "maskPath" in dataset.json.',
+    )
+    notices += stray_mask_notices(root, [path for path in pairing.masks if path not in pairing.partners])
+    return CaseList(tuple(cases), pairing.channels, notices=notices, unused=tests)
+
+
+def _first_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
+    """Return the first reading that is clear and pairs most of its masks, or else the one that pairs most."""
+    pairings = []
+    for every_mask in _possible_masks(root, images):
+        for text in _texts(description):
+            if not any(mentions(root, path, text) for path in every_mask):
+                every_mask.update(path for path in images if mentions(root, path, text))
+        masks = _chosen_masks(root, [path for path in images if path in every_mask], description)
+        others = [path for path in images if path not in every_mask]
+        if masks and others:
+            pairing = _best_pairing(root, chosen_scans(root, others, description), masks, description)
+            if 2 * len(pairing.partners) > len(masks) and not _why_unclear(root, pairing, description):
+                return pairing
+            pairings += [pairing] if pairing.partners else []
+    return max(pairings, key=lambda pairing: pairing.score, default=None)
+
+
+def _possible_masks(root: Path, images: Sequence[Path]) -> Iterator[set[Path]]:
+    """Yield the files that may be the masks. At first, content decides only about files without a conventional name."""
+    named = {path for path in images if is_named_mask(root, path)}
+    unnamed = {path for path in images if path not in named and not is_named_scan(root, path)}
+    if named and not unnamed:
+        yield set(named)
+    by_content = {path for kind in mask_kinds(root, images) for path in kind}
+    if named and unnamed:
+        masks = named | (by_content & unnamed)
+        yield masks if len(masks) < len(images) else set(named)
+    yield by_content | set(filter(is_label_file, images)) or set(images) - set(scan_files(root, images))
+
+
+def _texts(description: Description) -> list[str]:
+    return [text for texts in description.mask_names.values() for text in texts]
+
+
+def _chosen_masks(root: Path, masks: list[Path], description: Description) -> list[Path]:
+    texts = _texts(description)
+    if not all(any(mentions(root, path, text) for path in masks) for text in texts):
+        raise invalid('has "maskNames" that are in the path of no image; give words of the masks\' folder or names')
+    return [path for path in masks if not texts or any(mentions(root, path, text) for text in texts)]
+
+
+def _best_pairing(root: Path, scans: Sequence[Path], masks: Sequence[Path], description: Description) -> _Pairing:
+    """The masks show whether CASE_0000 and CASE_0001 are the channels of one scan, or two scans."""
+    declared = tuple(description.channels.values())
+    pairings = []
+    for channels in [declared] if declared else dict.fromkeys([guess_channels(scans), ("image",)]):
+        cases = [case for case in group_scans(scans, channels) if case.images]
+        files = tuple(case.files[0] for case in cases)
+        spellings = dict.fromkeys([tuple(named_path(path, channels) for path in files), files])
+        for paths in spellings:
+            partners = find_partners(root, paths, masks) if paths else {}
+            pairings.append(_Pairing(channels, cases, masks, partners))
+    return max(pairings, key=lambda pairing: pairing.score)
+
+
+def _beside_labelled(root: Path, scans: Sequence[Case], drawn: Mapping[int, Sequence[Path]]) -> set[int]:
+    """Return the scans that have a mask, and those that lack one although they are named like these."""
+    positions = {scan.files[0]: index for index, scan in enumerate(scans)}
+    kinds = [[positions[path] for path in kind] for kind in kinds_of(root, list(positions))]
+    return {index for kind in kinds if not drawn.keys().isdisjoint(kind) for index in kind}
+
+
+def _without_overlays(root: Path, pairing: _Pairing, suggestions: Suggestions) -> _Pairing:
+    """An image that is named after its mask, as label_viz is after label, may show the answer. Look for another."""
+    links = pairing.links
+    if not all(set(path_words(root, mask)[1]) < set(path_words(root, scan.files[0])[1]) for scan, mask in links):
+        return pairing
+    labelled = _beside_labelled(root, pairing.scans, pairing.drawn)
+    others = [path for index, scan in enumerate(pairing.scans) if index not in labelled for path in scan.files]
+    rival = _best_pairing(root, others, pairing.masks, suggestions.description) if others else None
+    if rival is None or not rival.partners.keys() >= pairing.partners.keys():
+        return pairing
+    are_named, are_rivals_named = (
+        all(is_named_scan(root, scan.files[0]) for scan, _ in each.links) for each in (pairing, rival)
+    )
+    if are_named != are_rivals_named:
+        return pairing if are_named else rival
+    raise UndescribedError(_SEVERAL_SCANS, lambda: suggestions.for_links(rival.links + links))
+
+
+def _why_unclear(root: Path, pairing: _Pairing, description: Description) -> str | None:
+    """Several masks may be organs or observers, unless a few scans have a numbered further lesion."""
+
+    def are_numbered(masks: Sequence[Path]) -> bool:
+        first, *others = sorted((path_words(root, path)[1] for path in masks), key=len)
+        return all(words and words[:-1] == first and words[-1].isdecimal() for words in others)
+
+    if any(len(found) > 1 for found in pairing.partners.values()):
+        return _SEVERAL_SCANS
+    drawn = pairing.drawn
+    several = [masks for masks in drawn.values() if len(masks) > 1]
+    if any(description.mask_names) or (2 * len(several) <= len(drawn) and all(map(are_numbered, several))):
+        return None
+    return "scans have several masks, which may be those of several labels, observers or objects"
+
+
+def _modalities(root: Path, links: Sequence[Link]) -> dict[str, list[Link]]:
+    """Group volumes by the modality in their paths, if most have one and these differ. t1 and t2 alone may be times."""
+    named = []
+    for scan, mask in links:
+        if len(scan.image_files) == 1 and ending_of(scan.files[0].name) not in PICTURES:
+            folders, stem = path_words(root, scan.files[0])
+            in_name, in_folders = (
+                [word for word in each if is_modality(channel_name(word))] for each in (stem, folders)
+            )
+            if words := in_name or in_folders:
+                named.append(("_".join(dict.fromkeys(words)), scan, mask))
+    kinds = defaultdict(list)
+    for name, scan, mask in named:
+        kinds[name].append((replace(scan, images={name: Volume(scan.files[0])}), mask))
+    distinct = {"ct" if is_ct(name) else channel_name(name) for name in kinds}
+    are_mixed = len(distinct) > 1 and 2 * len(named) > len(links) and not differ_only_in_numbers(kinds)
+    return kinds if are_mixed else {}
+
+
+def _case(root: Path, scan: Case, masks: Sequence[Path], description: Description) -> Case:
+    labelled = [
+        (label, path)
+        for label, texts in description.mask_names.items()
+        for path in masks
+        if any(mentions(root, path, text) for text in texts)
+    ]
+    return with_mask_files(scan, labelled or [("", path) for path in masks])

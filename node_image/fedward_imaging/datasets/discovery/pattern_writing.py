@@ -1,0 +1,200 @@
+"""Write the "scanPath" and "maskPath" that give a list of cases, from the paths of their files.
+
+The paths are compared name by name. What all cases have in common stays text, what a scan shares with its mask becomes
+a placeholder, and the rest a star.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import takewhile
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Case
+from fedward_imaging.datasets.description import parse_description
+from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, mask_files
+from fedward_imaging.datasets.discovery.described import described_cases
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
+from fedward_imaging.datasets.splits.folder_splits import sides_of_folders
+from fedward_imaging.datasets.splits.split_names import side_within
+from fedward_imaging.datasets.words import folders_of
+from fedward_imaging.io.formats import ending_of
+from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.reasons import RefusedError
+
+_Column = Sequence[tuple[int, str]]
+"""One name of each of several paths, with the position of its case."""
+_Variable = Mapping[int, str]
+"""The value of a placeholder, by the position of the case."""
+_Files = dict[tuple[str, str, int], list[tuple[int, Path]]]
+"""Files with the position of their case, by their field of dataset.json, their channel or label, and their depth."""
+
+_TOKEN = re.compile(r"\d+|[A-Z]?[^\W\d_A-Z]+|[A-Z]+|.", re.DOTALL)
+_NAMED_BY = {"scanPath": CHANNEL, "maskPath": LABEL}
+_MOST_PATTERNS = 6
+
+
+def checked_patterns(base: Path, cases: Sequence[Case], files: Sequence[Path]) -> dict[str, Any]:
+    """Return the fields of dataset.json that give exactly these cases; none if their names follow no pattern."""
+    wanted = {frozenset(case.files) for case in cases}
+    has_masks = any(case.label or case.masks for case in cases)
+    for groups in _groupings(base, cases):
+        fields = _fields(base, cases, groups)
+        try:
+            found = described_cases(parse_description(base, fields), files).cases
+        except RefusedError:
+            continue
+        if wanted == {frozenset(case.files) for case in found if case.label or case.masks or not has_masks}:
+            return fields
+    return {}
+
+
+def rough_pattern(base: Path, paths: Sequence[Path]) -> str:
+    """Return a pattern for files that are named alike, as a start for a person to correct."""
+    depth = len(paths[0].parts)
+    files = list(enumerate(path for path in paths if len(path.parts) == depth))
+    before, star, after = "/".join(_text(column, {}) for column in _columns(base, files)).rpartition("*")
+    return before + (f"{{{CASE}}}" if star else "") + after + ending_of(paths[0].name)
+
+
+def _groupings(base: Path, cases: Sequence[Case]) -> Iterator[list[list[int]]]:
+    """Yield ways to divide the cases among patterns: by their depth, by their outermost folder, and by their folder."""
+    folders = [folders_of(base, case.files[0]) for case in cases]
+    count = 0
+    for levels in (0, 1, None):
+        groups = defaultdict(list)
+        for position, names in enumerate(folders):
+            groups[len(names), names[:levels]].append(position)
+        if count < len(groups) <= _MOST_PATTERNS:
+            count = len(groups)
+            yield list(groups.values())
+
+
+def _fields(base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]]) -> dict[str, Any]:
+    sides = sides_of_folders(base, cases)
+    patterns: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
+    for group in groups:
+        members = {position: cases[position] for position in group}
+        files = _files(members)
+        columns = {kind: _columns(base, paths) for kind, paths in files.items()}
+        variables = _variables(members, list(columns.values()), sides)
+        for (key, name, depth), (*folders, stems) in columns.items():
+            texts = [_split_text(column, sides) or _text(column, variables) for column in folders]
+            endings = {ending_of(path.name) for _, path in files[key, name, depth]}
+            pattern = "/".join([*texts, _text(stems, variables)]) + (endings.pop() if len(endings) == 1 else ".*")
+            if pattern not in patterns[key][name]:
+                patterns[key][name].append(pattern)
+    return {key: _shortest_form(by_name, _NAMED_BY[key]) for key, by_name in patterns.items()}
+
+
+def _shortest_form(by_name: Mapping[str, Sequence[str]], placeholder: str) -> Any:
+    forms = {name: patterns[0] if len(patterns) == 1 else patterns for name, patterns in by_name.items()}
+    general = {each.replace(name, f"{{{placeholder}}}") for name, patterns in by_name.items() for each in patterns}
+    return general.pop() if len(general) == 1 and len(forms) > _MOST_PATTERNS else forms.get("", forms)
+
+
+def _files(cases: Mapping[int, Case]) -> _Files:
+    files: _Files = defaultdict(list)
+    has_one_file_each = all(len(case.image_files) == 1 for case in cases.values())
+    for position, case in cases.items():
+        for path in case.image_files:
+            channel, volume = next(item for item in case.images.items() if item[1].path == path)
+            is_unnamed = has_one_file_each and (channel == UNNAMED_CHANNEL or volume.channel is not None)
+            files["scanPath", "" if is_unnamed else channel, len(path.parts)].append((position, path))
+        for label, path in mask_files(case):
+            files["maskPath", label, len(path.parts)].append((position, path))
+    return files
+
+
+def _columns(base: Path, files: Sequence[tuple[int, Path]]) -> list[_Column]:
+    rows = [[(position, stem_of(name)) for name in (*folders_of(base, path), path.name)] for position, path in files]
+    return list(zip(*rows, strict=False))
+
+
+def _variables(
+    cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], sides: Sequence[str | None]
+) -> dict[str, _Variable]:
+    """Find the folders of patients and classes, and then as many shared parts of the paths as tell the cases apart."""
+    variables: dict[str, _Variable] = {}
+    for column in (column for column in kinds[0][:-1] if len(column) == len(cases)):
+        if all(text == cases[position].patient for position, text in column):
+            variables[PATIENT] = dict(column)
+        elif all(class_name(text) == class_name(cases[position].classes.get(CLASS, "")) for position, text in column):
+            variables[CLASS] = dict(column)
+
+    def is_shared(variable: _Variable) -> bool:
+        return all(any(_around(column, variable) for column in columns) for columns in kinds)
+
+    def count_keys(chosen: Sequence[_Variable]) -> int:
+        return len({(sides[position], *(each[position] for each in chosen)) for position in cases})
+
+    parts = (dict(part) for columns in kinds[:2] for column in reversed(columns) for part in _varying_parts(column))
+    candidates = [part for part in parts if len(part) == len(cases) and part not in variables.values()]
+    candidates.sort(key=lambda each: (-len(set(each.values())), -sum(map(len, each.values()))))
+    chosen = list(filter(is_shared, variables.values()))
+    names = [CASE, *GROUPS]
+    for candidate in candidates:
+        if names and (not chosen or count_keys([*chosen, candidate]) > count_keys(chosen)) and is_shared(candidate):
+            chosen.append(candidate)
+            variables[names.pop(0)] = candidate
+    return dict(sorted(variables.items(), key=lambda item: -sum(map(len, item[1].values()))))
+
+
+def _varying_parts(column: _Column) -> Iterator[_Column]:
+    """Yield names that differ, with and without the start and the end that they have in common."""
+    texts = {text for _, text in column}
+    if len(texts) == 1 < len(column):
+        return
+    prefix, suffix = _affixes(texts) if len(texts) > 1 else ("", "")
+    for start, end in dict.fromkeys([("", ""), ("", suffix), (prefix, ""), (prefix, suffix)]):
+        yield [(position, text.removeprefix(start).removesuffix(end)) for position, text in column]
+
+
+def _affixes(texts: Iterable[str]) -> tuple[str, str]:
+    """Return the whole words, numbers and separators with which all texts start, and those with which they end."""
+
+    def common(rows: Iterable[Sequence[str]]) -> list[str]:
+        return [tokens[0] for tokens in takewhile(lambda tokens: len(set(tokens)) == 1, zip(*rows, strict=False))]
+
+    rows = [_TOKEN.findall(text) for text in texts]
+    start = common(rows)
+    end = common(row[len(start) :][::-1] for row in rows)
+    return "".join(start), "".join(reversed(end))
+
+
+def _around(column: _Column, variable: _Variable) -> tuple[_Column, _Column] | None:
+    """Return what precedes and what follows a placeholder's value, if every name has it."""
+    if not all(variable[position] and variable[position] in text for position, text in column):
+        return None
+    # The case 1 occurs twice in task1_1, and the right place leaves the same text around it as in the other names.
+    ways = []
+    for cut in (str.partition, str.rpartition):
+        pieces = [(position, cut(text, variable[position])) for position, text in column]
+        before = [(position, each[0]) for position, each in pieces]
+        after = [(position, each[2]) for position, each in pieces]
+        ways.append((before, after))
+    return min(ways, key=lambda way: sum(len({text for _, text in part}) for part in way))
+
+
+def _split_text(column: _Column, sides: Sequence[str | None]) -> str:
+    is_split = all(sides[position] and side_within(text) == sides[position] for position, text in column)
+    if not is_split:
+        return ""
+    texts = {text for _, text in column}
+    if len(texts) > 1:
+        return f"{{{SPLIT}}}".join(_affixes(texts))
+    return "".join(f"{{{SPLIT}}}" if side_within(token) else token for token in _TOKEN.findall(texts.pop()))
+
+
+def _text(column: _Column, variables: Mapping[str, _Variable]) -> str:
+    for name, variable in variables.items():
+        if around := _around(column, variable):
+            before, after = (_text(part, variables) for part in around)
+            if not before.endswith(("*", "}")) and not after.startswith(("*", "{")):
+                return f"{before}{{{name}}}{after}"
+    texts = {text for _, text in column}
+    return re.sub(r"[{}*]+", "*", texts.pop() if len(texts) == 1 else "*".join(_affixes(texts)))

@@ -1,0 +1,166 @@
+"""Offer descriptions to paste where a folder has several readings, or none. All are made from its own paths."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice, permutations
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.description import Description
+from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, with_mask_files
+from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan
+from fedward_imaging.datasets.discovery.mask_content import kinds_of
+from fedward_imaging.datasets.discovery.pairing import find_partners
+from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns, rough_pattern
+from fedward_imaging.datasets.files import image_files
+from fedward_imaging.datasets.refusals import Choice
+from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
+from fedward_imaging.datasets.words import Words, path_words, pieces_of, relative_path
+from fedward_imaging.io.formats import ending_of
+
+Link = tuple[Case, Path]
+"""A scan, and a mask that may belong to it."""
+
+_MOST_KINDS = 4
+"""Of scans or of masks, that are offered one by one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Suggestions:
+    """Writes the descriptions for a folder. Each has been tried on its files, unless its meaning says otherwise."""
+
+    description: Description
+    files: Sequence[Path]
+
+    def for_links(self, links: Sequence[Link]) -> Iterator[Choice]:
+        """Yield a description for each kind of scan and of mask, and those that use all kinds together."""
+        has_several_scans = len({mask for _, mask in links}) < len(links)
+        kinds = self._kinds(links, [(scan.files[0], mask) for scan, mask in links]) if has_several_scans else {}
+        choices = list(self.for_scans(kinds) if len(kinds) > 1 else self._for_masks("", links))
+        yield from choices or self._to_correct([scan.files[0] for scan, _ in links], [mask for _, mask in links])
+
+    def for_scans(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+        """Yield a description for each kind of scan, and one with all kinds as channels and the masks of the first."""
+        for name, links in islice(kinds.items(), _MOST_KINDS):
+            yield from self._for_masks(f'only the scans "{name}"', links)
+        first, *_ = kinds.values()
+        scans = sorted({scan.files[0] for scan, _ in first})
+        images: dict[Path, dict[str, Volume]] = defaultdict(dict)
+        for name, links in islice(kinds.items(), 2 * _MOST_KINDS):
+            for scan, other in self._partners(scans, sorted({scan.files[0] for scan, _ in links})):
+                images[scan.files[0]][name] = Volume(other)
+        links = [(replace(scan, images=images[scan.files[0]]), mask) for scan, mask in first if images[scan.files[0]]]
+        if any(len(scan.images) > 1 for scan, _ in links):
+            yield from self._for_masks("all scans as channels, if they lie on one grid", links)
+
+    def for_unpaired(self) -> Iterator[Choice]:
+        """Yield descriptions for a folder in which no mask was found to be named after a scan."""
+        base = self.description.folder
+        images = image_files(self.files)
+        masks = [path for path in images if is_named_mask(base, path)]
+        scans = sorted(set(images).difference(masks))
+        if links := self._by_folder(scans, masks):
+            yield from self.for_links(links)
+            return
+        kinds = sorted(kinds_of(base, images), key=len, reverse=True)[: _MOST_KINDS - 1]
+        choices: list[Choice] = []
+        for one, other in permutations(kinds, 2):
+            is_possible = not is_named_mask(base, one[0]) and (not is_named_scan(base, other[0]) or not masks)
+            if is_possible and (links := self._partners(one, other)):
+                choices += self._for_masks(f"if {relative_path(base, links[0][1])} is a mask", links)
+        yield from choices
+        if not choices and scans and masks:
+            yield from self._to_correct(scans, masks)
+        elif not choices and kinds:
+            yield from self._to_correct(kinds[0], kinds[1] if len(kinds) > 1 else [])
+
+    def _for_masks(self, about_scans: str, links: Sequence[Link]) -> Iterator[Choice]:
+        if len({scan.image_files for scan, _ in links}) == len(links):
+            yield from self._choice([about_scans or "each scan with the mask beside it"], {"": links})
+            return
+        kinds = self._kinds(links, [(mask, scan.files[0]) for scan, mask in links])
+        do_kinds_recur = 2 * len(kinds) <= len(links)
+        if do_kinds_recur and len(kinds) > 1:
+            for name, own in islice(kinds.items(), _MOST_KINDS):
+                yield from self._choice([about_scans, f'only the masks "{name}"'], {"": own})
+            yield from self._choice([about_scans, "a label for each kind of mask"], kinds)
+        yield from self._choice([about_scans, "all masks of a scan joined into one"], {"": links})
+
+    def _choice(self, meaning: Sequence[str], by_label: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
+        base = self.description.folder
+        scans = {}
+        masks = defaultdict(list)
+        for label, links in by_label.items():
+            for scan, mask in links:
+                scans[scan.image_files] = scan
+                masks[scan.image_files].append((label, mask))
+        cases = [with_mask_files(scan, masks[key]) for key, scan in scans.items()]
+        patients = grouping_folders(base, cases)
+        if patients and not are_collections(set(filter(None, patients))):
+            cases = [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
+        if fields := checked_patterns(base, cases, self.files):
+            yield Choice(f"{', '.join(filter(None, meaning))} ({len(cases)} cases)", fields)
+
+    def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[Choice]:
+        base = self.description.folder
+
+        def pattern(paths: Sequence[Path]) -> str:
+            return rough_pattern(base, max(kinds_of(base, paths), key=len))
+
+        mask_path = pattern(masks) if masks else "masks/{case}" + ending_of(scans[0].name)
+        meaning = "a start to correct, in which {case} must be the same text for a scan and its mask"
+        yield Choice(meaning, {"scanPath": pattern(scans), "maskPath": mask_path})
+        yield Choice('or write a table with the columns "image" and "mask"', {"caseTable": "cases.csv"})
+
+    def _kinds(self, links: Sequence[Link], pairs: Sequence[tuple[Path, Path]]) -> dict[str, list[Link]]:
+        """Group links by the words that only the first file of each pair has, with the largest group first."""
+
+        def words(path: Path) -> list[str]:
+            folders, stem = path_words(self.description.folder, path)
+            return [piece for word in (*folders, *stem) for piece in pieces_of(word)]
+
+        groups: dict[Words, list[Link]] = defaultdict(list)
+        for link, (path, partner) in zip(links, pairs, strict=True):
+            own = list(Counter(words(path)) - Counter(words(partner)))
+            # A case's number that the path repeats does not make a kind.
+            own = [word for word in own if not re.fullmatch(r"\d\d+", word) or word not in words(partner)]
+            groups[*sorted(own, key=words(path)[::-1].index, reverse=True), ending_of(path.name)[1:]].append(link)
+        shared = set.intersection(*map(set, groups))
+        kinds = defaultdict(list)
+        for own_words, members in sorted(groups.items(), key=lambda item: -len(item[1])):
+            telling = [word for word in own_words[:-1] if word not in shared]
+            kinds["_".join(telling or own_words[-2:-1] or own_words)] += members
+        return kinds
+
+    def _partners(self, scans: Sequence[Path], others: Sequence[Path]) -> list[Link]:
+        partners = find_partners(self.description.folder, scans, others)
+        return [(_scan(scans[found[0]]), other) for other, found in partners.items() if len(found) == 1]
+
+    def _by_folder(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
+        """Link each mask to the only scan in the nearest folder around it that has any."""
+        below = defaultdict(list)
+        for scan in scans:
+            for parent in scan.parents:
+                below[parent].append(scan)
+        nearest = {mask: next((below[each] for each in mask.parents if each in below), []) for mask in masks}
+        return [(_scan(found[0]), mask) for mask, found in nearest.items() if len(found) == 1]
+
+
+def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[Choice]:
+    """Return a choice for each table that links scans and masks, and one for all if they have the same columns."""
+    choices = [Choice(f"the rows of {fields['caseTable']}", fields) for fields in tables]
+    paths = [each.fields["caseTable"] for each in choices]
+    together = {json.dumps({**each.fields, "caseTable": paths}) for each in choices}
+    if len(together) == 1 < len(choices):
+        choices.insert(0, Choice("the rows of all tables", json.loads(together.pop())))
+    return choices[:_MOST_KINDS]
+
+
+def _scan(path: Path) -> Case:
+    return Case("", {UNNAMED_CHANNEL: Volume(path)}, None)

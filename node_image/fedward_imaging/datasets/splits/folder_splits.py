@@ -1,0 +1,52 @@
+"""Read a split from folders such as train, val and test. The rule is the same for every task."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Notice, notice_about
+from fedward_imaging.datasets.splits.patient_folders import is_class_of
+from fedward_imaging.datasets.splits.split_names import folder_side, is_container
+from fedward_imaging.datasets.words import folders_of
+from fedward_protocol.datasets.notices import NoticeCode
+
+
+def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
+    """Return the split that each case's folders give, if they hold out some labelled cases and leave others to train.
+
+    A plain name such as test or val_images counts by itself. One with further words, such as stress_test, counts only
+    beside the folder of another split.
+    """
+    folders = [_folders(root, case) for case in cases]
+    sides = list(map(folder_side, folders))
+    if len(_of_labelled(cases, sides) - {None}) < 2:
+        sides = [folder_side(list(filter(is_container, names))) for names in folders]
+    found = _of_labelled(cases, sides)
+    is_divided = found & {VALIDATION, TEST} and found & {TRAINING, None}
+    return sides if is_divided else [None] * len(cases)
+
+
+def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
+    """Warn about the cases that may be trained on although their folder is named like one that is held out."""
+    sides = [folder_side(_folders(root, case)) for case in cases]
+    suspects = [
+        case.name
+        for case, side in zip(cases, sides, strict=True)
+        if case.is_labelled and side in (VALIDATION, TEST) and case.side in (TRAINING, None)
+    ]
+    return notice_about(
+        suspects if len(_of_labelled(cases, sides)) > 1 else [],
+        NoticeCode.SPLIT_NOT_APPLIED,
+        "cases may be trained on, although their folder is named like a validation or test split",
+        'To hold them out, list them so in the data set\'s split, or write {split} for that name in "scanPath".',
+    )
+
+
+def _folders(root: Path, case: Case) -> list[str]:
+    names = folders_of(root, case.files[0]) if case.files else ()
+    return [name for name in names if not is_class_of(case, name)]
+
+
+def _of_labelled(cases: Sequence[Case], sides: Sequence[str | None]) -> set[str | None]:
+    return {side for case, side in zip(cases, sides, strict=True) if case.is_labelled}

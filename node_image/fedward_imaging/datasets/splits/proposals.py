@@ -1,0 +1,104 @@
+"""Settle each case's patient and split. Every source proposes values, and only `resolve` chooses among them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import IntEnum, StrEnum, auto
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import TRAINING, VALIDATION, Case, Folder
+from fedward_imaging.datasets.splits.patients import with_common_patients
+
+_Key = tuple[str, tuple[Path, ...]]
+
+
+class Topic(StrEnum):
+    """What is proposed. The values are keys of `Folder.sources`."""
+
+    PATIENTS = "patients"
+    SPLIT = "split"
+
+
+class Rank(IntEnum):
+    """The kinds of sources, the weakest first."""
+
+    STUDY = auto()
+    """A table's row that covers several scans, which must at least stay together."""
+    FOLDER = auto()
+    """The names of folders."""
+    FOUND_TABLE = auto()
+    """The columns of a table that lies beside scans and masks."""
+    CASE_LIST = auto()
+    """The patterns, the table or the lists that give the cases themselves."""
+    DECLARATION = auto()
+    """The fields of dataset.json about patients, and the files that hold a split."""
+    LABEL_TABLE = auto()
+    """The columns of the table of classes, or those that dataset.json names beside it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Proposal:
+    """The patients or the split that one source gives some cases. A split of None is left to the draw."""
+
+    topic: Topic
+    rank: Rank
+    source: str
+    values: Mapping[_Key, str | None]
+
+
+def propose(topic: Topic, rank: Rank, source: str, values: Iterable[tuple[Case, str | None]]) -> list[Proposal]:
+    """Return one proposal with these values, or none if there are none."""
+    by_key = {_key(case): value for case, value in values}
+    return [Proposal(topic, rank, source, by_key)] if by_key else []
+
+
+def proposals_in(cases: Sequence[Case], rank: Rank, source: str) -> list[Proposal]:
+    """Propose the patients and splits that these cases have."""
+    patients = propose(Topic.PATIENTS, rank, source, [(case, case.patient) for case in cases if case.patient])
+    return patients + propose(Topic.SPLIT, rank, source, [(case, case.side) for case in cases if case.side])
+
+
+def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
+    """Give each case the patient and the split of the strongest source that has one, and record these sources.
+
+    A table of classes never parts the cases that dataset.json gives one patient. Every name that a source has for a
+    patient stays an alias, by which an opt-out can mean the case. Without validation cases, the training cases are left
+    undecided so that some are drawn for validation, unless a file with a split decides.
+    """
+    ranked = sorted(proposals, key=lambda each: -each.rank)
+    of_patients = [each for each in ranked if each.topic is Topic.PATIENTS]
+    of_split = [each for each in ranked if each.topic is Topic.SPLIT]
+    has_validation = any(_value(case, of_split) == VALIDATION for case in folder.cases)
+
+    def settle(case: Case) -> Case:
+        side = _value(case, of_split)
+        deciding = _strongest(case, of_split)
+        if side == TRAINING and not has_validation and deciding and deciding.rank is not Rank.DECLARATION:
+            side = None
+        names = list(filter(None, (_value(case, [each]) for each in of_patients)))
+        aliases = tuple(dict.fromkeys([*case.aliases, *names]))
+        return replace(case, patient=names[0] if names else None, side=side, aliases=aliases)
+
+    cases = list(map(settle, folder.cases))
+    declared = [each for each in of_patients if each.rank in (Rank.CASE_LIST, Rank.DECLARATION)]
+    if declared and of_patients[0].rank is Rank.LABEL_TABLE:
+        cases = with_common_patients(cases, [replace(case, patient=_value(case, declared)) for case in cases])
+    sources = {topic: source for topic, source in folder.sources.items() if topic not in tuple(Topic)}
+    for topic, own in ((Topic.PATIENTS, of_patients), (Topic.SPLIT, of_split)):
+        if followed := sorted({strongest.source for case in cases if (strongest := _strongest(case, own))}):
+            sources[topic.value] = " and ".join(followed)
+    return replace(folder, cases=tuple(cases), test_cases=tuple(map(settle, folder.test_cases)), sources=sources)
+
+
+def _key(case: Case) -> _Key:
+    return case.name, case.image_files
+
+
+def _strongest(case: Case, ranked: Sequence[Proposal]) -> Proposal | None:
+    return next((each for each in ranked if _key(case) in each.values), None)
+
+
+def _value(case: Case, ranked: Sequence[Proposal]) -> str | None:
+    strongest = _strongest(case, ranked)
+    return strongest.values[_key(case)] if strongest else None

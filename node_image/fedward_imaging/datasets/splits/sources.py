@@ -1,0 +1,133 @@
+"""Collect what dataset.json, split files and folders propose about patients and splits, alike for every task."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Notice, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
+from fedward_imaging.datasets.refusals import competing, setting
+from fedward_imaging.datasets.splits import patient_folders
+from fedward_imaging.datasets.splits.folder_splits import sides_of_folders, unfollowed_folder_notices
+from fedward_imaging.datasets.splits.patients import declared_patients, group_cases, shared_folder_notices
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
+from fedward_imaging.datasets.splits.split_files import SPLIT, declared_split, fold_notices, follow_split_json
+from fedward_imaging.datasets.words import folders_of
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import RefusedError
+
+
+def declared_proposals(folder: Folder, description: Description) -> list[Proposal]:
+    """Return what the list of cases itself, dataset.json and the files with a split give.
+
+    Raises:
+        RefusedError: a declaration fits no case, or two contradict each other.
+    """
+    cases = folder.cases + folder.test_cases
+    proposals = proposals_in(cases, Rank.CASE_LIST, folder.sources.get("cases", DESCRIPTION))
+    # Of two proposals of one rank the first counts, so the map and the pattern precede the folders.
+    proposals += _patients(Rank.DECLARATION, DESCRIPTION, cases, declared_patients(folder, description))
+    if level := description.patient_level:
+        names = patient_folders.folders_at(description.folder, cases, level)
+        if not any(names):
+            raise invalid('has a "patientFolder" below the deepest folder; count from 1 for those beside it')
+        proposals += _patients(Rank.DECLARATION, f"the folders of level {level}", cases, names)
+    return proposals + declared_split(folder, description)
+
+
+def settle(
+    folder: Folder, description: Description, proposals: Sequence[Proposal], grouping: Sequence[str | None] = ()
+) -> Folder:
+    """Add what the names of folders propose, resolve all proposals, and warn about folders that are not followed.
+
+    Args:
+        folder: its cases with their labels.
+        description: if it lists the cases, folders propose nothing.
+        proposals: those of declarations and tables.
+        grouping: for each case, the folder that its layout takes for the patient even if it is not named like one.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if those folders may as well be years or centres.
+    """
+    root = folder.root
+    assert root is not None
+    is_described = description.lists_cases or (folder.has_masks and folder.format in LISTED_FORMATS)
+    has_patients = any(each.topic is Topic.PATIENTS and each.rank > Rank.FOLDER for each in proposals)
+    guessed: list[Proposal] = []
+    doubts: tuple[Notice, ...] = ()
+    notices = folder.notices
+    if not is_described and description.patient_level is None:
+        patients, doubts = _folder_patients(resolve(folder, proposals), description, grouping, is_given=has_patients)
+        guessed += patients
+        if patients and not doubts:
+            notices = _without(notices, NoticeCode.SAME_PATIENT_SUSPECTED)
+    if not is_described and not (root / SPLIT).exists():
+        sides = zip(folder.cases, sides_of_folders(root, folder.cases), strict=True)
+        guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, side) for case, side in sides if side])
+    folder = resolve(folder, [*proposals, *guessed])
+    if any(case.side for case in folder.cases):  # a table's unused columns no longer matter
+        notices = _without(notices, NoticeCode.SPLIT_NOT_APPLIED)
+    is_warned = any(each.code == NoticeCode.SAME_PATIENT_SUSPECTED for each in notices)
+    if not (has_patients or is_warned or description.declares_patients):
+        labelled = [case for case in folder.cases if not folder.is_unclassified(case)]
+        doubts = shared_folder_notices(description.folder, labelled) or doubts
+    with suppress(RefusedError):  # reported when the cases are divided
+        notices += unfollowed_folder_notices(root, follow_split_json(root, folder.cases))
+    return replace(folder, notices=notices + doubts + fold_notices(description))
+
+
+def _folder_patients(
+    folder: Folder, description: Description, grouping: Sequence[str | None], *, is_given: bool
+) -> tuple[list[Proposal], tuple[Notice, ...]]:
+    """Propose the folders that are patients, with a warning if only their size suggests it.
+
+    Where another source gives patients, the folders serve only as aliases and for the cases that it misses.
+    """
+    names = grouping if any(grouping) else _named_patients(folder)
+    members = [(case, name) for case, name in zip(folder.cases, names, strict=False) if name]
+    if not members:
+        return [], ()
+    first, name = members[0]
+    folders = folders_of(description.folder, first.files[0])
+    level = folders.index(name) + 1 if name in folders else 1
+    proposals = _patients(Rank.FOLDER, f"the folders of level {level}", folder.cases, names)
+    are_collections = patient_folders.are_collections({name for _, name in members})
+    if not are_collections and patient_folders.are_surely_patients(members):
+        return proposals, ()
+    if is_given:
+        return [], ()
+    if are_collections:
+        cause = "folders that are named like years or centres may hold one patient each, or many"
+        choices = [
+            f"{setting('patientFolder', 0)} if no folder is a patient",
+            f"{setting('patientFolder', level)} if {name} is one",
+        ]
+        raise competing(cause, choices)
+    return proposals, notice_about(
+        [case.name for case, _ in members],
+        NoticeCode.PATIENT_UNKNOWN,
+        "a few folders count as one patient each, although their names do not show that they are",
+        'If no folder is a patient, set "patientFolder" to 0 in dataset.json. If these are, add:',
+        setting("patientFolder", level),
+    )
+
+
+def _named_patients(folder: Folder) -> Sequence[str | None]:
+    """Return folders such as P01 or patient_7, if they hold cases that would otherwise count as different patients."""
+    assert folder.root is not None
+    names = patient_folders.grouping_folders(folder.root, folder.cases)
+    patients = group_cases(folder.cases, None) if names else []
+    members = {(name, patient) for name, patient in zip(names, patients, strict=True) if name}
+    distinct = {name for name, _ in members}
+    return names if len(distinct) < len(members) and patient_folders.are_named_patients(distinct) else ()
+
+
+def _patients(rank: Rank, source: str, cases: Sequence[Case], names: Sequence[str | None]) -> list[Proposal]:
+    named = [(case, name) for case, name in zip(cases, names, strict=True) if name]
+    return propose(Topic.PATIENTS, rank, source, named)
+
+
+def _without(notices: Sequence[Notice], code: NoticeCode) -> tuple[Notice, ...]:
+    return tuple(each for each in notices if each.code != code)
