@@ -104,6 +104,16 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     proposals = declared_proposals(folder, description)
     if folder.format != PAIRS_FORMAT:
         return settle(folder, description, proposals)
+    if folder.case_tables:
+        # Another table may still have the patients or the split that the table of cases lacks.
+        lacks = {
+            "patient": not any(case.patient for case in folder.cases),
+            "split": not any(case.side for case in folder.cases),
+        }
+        description = replace(
+            description, columns={role: name for role, name in description.columns.items() if lacks.get(role)}
+        )
+        files = [path for path in files if path not in folder.case_tables]
     folder, of_table = read_beside_masks(resolve(folder, proposals), files, description)
     check_declared_columns(folder, description)
     folder = settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases))

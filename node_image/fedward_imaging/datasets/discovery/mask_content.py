@@ -13,7 +13,8 @@ from typing import Any, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.voxels.label_maps import distinct_values, is_almost_black_and_white
+from fedward_imaging.datasets.voxels.label_maps import distinct_values
+from fedward_imaging.datasets.voxels.shades import is_almost_black_and_white
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import read_file
@@ -24,6 +25,8 @@ _FEW_VALUES = 4
 _MOST_VALUES = 128
 _MOST_EDGES = 0.3
 """An image with more values is a mask only if at most this share of its drawn voxels lies at an edge."""
+_BLACK = 24
+_LEAST_BLACK = 0.01
 _COMMON = 0.04
 """Share of the files from which a word describes a kind of file, and not a case."""
 _MOST_KINDS = 256
@@ -44,7 +47,6 @@ class Content:
 
     values: frozenset[int] | None
     shape: tuple[int, ...]
-    is_raster: bool
 
     @property
     def is_blank(self) -> bool:
@@ -78,22 +80,23 @@ def evenly(items: Sequence[T], count: int) -> Sequence[T]:
     return items[:: math.ceil(len(items) / count)] if items else items
 
 
-def content_of(path: Path, *, as_labels: bool = False) -> Content | None:
-    """Read an image, or a label map, whose palette gives indices and not colours. None if it cannot be read."""
+def content_of(path: Path) -> Content | None:
+    """Read an image; None if it cannot be read."""
     try:
         status = path.stat()
-        return _content(path, (status.st_ino, status.st_mtime_ns, status.st_size), as_labels)
+        return _content(path, (status.st_ino, status.st_mtime_ns, status.st_size))
     except (OSError, RefusedError):  # reported when the case is checked
         return None
 
 
 @lru_cache(maxsize=1024)
-def _content(path: Path, _version: tuple[int, int, int], as_labels: bool) -> Content:
-    file = read_file(path, frozenset(range(256)) if as_labels else None)
+def _content(path: Path, _version: tuple[int, int, int]) -> Content:
+    file = read_file(path)
     values = file.values.max(axis=3) if file.is_colour else file.values[..., 0]
-    if file.is_raster and is_almost_black_and_white(values):
-        return Content(frozenset({0, 255}), values.shape, is_raster=True)
-    return Content(_labels_in(values), values.shape, file.is_raster)
+    # A pale photograph is almost white too, but it lacks a black background.
+    if file.is_raster and is_almost_black_and_white(values) and np.mean(values < _BLACK) >= _LEAST_BLACK:
+        return Content(frozenset({0, 255}), values.shape)
+    return Content(_labels_in(values), values.shape)
 
 
 def _labels_in(values: NDArray[Any]) -> frozenset[int] | None:

@@ -62,7 +62,10 @@ def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
 def no_case_found(root: Path, description: Description, files: Sequence[Path]) -> RefusedError:
     """Return the error for a folder in no known layout, with descriptions to paste if it has images."""
     cause = f"no case found among {count_kinds(files)}"
-    advice = "for DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
+    advice = (
+        "expected a dataset.json, or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
+        "For DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
+    )
     images = image_files(files)
     if not images:
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")

@@ -295,7 +295,7 @@ def test_channels_may_be_declared_in_the_order_of_labels(wards):
 
 
 def test_the_studies_of_one_patient_are_not_parted_silently(tmp_path):
-    studies = [f"P{n // 2}/study{n % 2}" for n in range(8)]
+    studies = [f"K{n // 2}/study{n % 2}" for n in range(8)]
     pictures(tmp_path, [f"{study}/{view}.png" for study in studies for view in ("ap", "side")])
     write(tmp_path / "studies.csv", "path,grade", [(study, "ab"[n % 2]) for n, study in enumerate(studies)])
     assert settings(tmp_path) == {"SamePatientSuspected": '"patientFolder": 1'}

@@ -9,7 +9,6 @@ from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.discovery.classified import find_any, find_classified
 from fedward_imaging.datasets.discovery.layouts import find_cases
 from fedward_imaging.datasets.discovery.unlabelled import find_scans
-from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.survey import survey
 from fedward_protocol.reasons import RefusedError
 
@@ -102,32 +101,37 @@ def test_a_scan_without_a_mask_and_a_mask_without_a_scan_are_named(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("scans", "masks", "line", "fields", "sizes"),
+    ("scans", "masks", "offered", "fields", "sizes"),
     [
         (
             "img/{n}_train.tif",
             "1st_manual/{n}_manual1.gif|fov/{n}_train_fov.gif",
-            '"maskNames": "1st manual"',
+            "1st_manual/{case}_manual1.gif",
             {"maskNames": "1st manual"},
             {"foreground": 40},
         ),
         (
             "cxr/{n}.png",
             "drawn/leftLung/{n}.png|drawn/rightLung/{n}.png",
-            '"maskNames": {"left": "left", "right": "right"}',
+            {"left": "drawn/leftLung/{case}.png", "right": "drawn/rightLung/{case}.png"},
             {"maskNames": {"left": "left", "right": "right"}},
             {"left": 40, "right": 40},
         ),
-        ("{n}.png", "{n}_gt_1.png|{n}_gt_2.png", '"maskNames": "gt 2"', {"maskNames": "gt 2"}, {"foreground": 40}),
-        ("raw/{n}.png|overlay/{n}.png", "y/{n}.png", '"scanNames": "raw"', {"scanNames": "raw"}, {"foreground": 40}),
+        ("{n}.png", "{n}_gt_1.png|{n}_gt_2.png", "{case}_gt_2.png", {"maskNames": "gt 2"}, {"foreground": 40}),
+        ("raw/{n}.png|overlay/{n}.png", "y/{n}.png", "raw/{case}.png", {"scanNames": "raw"}, {"foreground": 40}),
     ],
 )
-def test_two_readings_stop_with_the_line_that_decides(tmp_path, scans, masks, line, fields, sizes):
+def test_two_readings_stop_with_a_description_of_each_and_words_decide_too(
+    tmp_path, scans, masks, offered, fields, sizes
+):
     lay_out(tmp_path, scans, masks)
     with pytest.raises(RefusedError) as refused:
         find_any(tmp_path)
-    assert line in explain(refused.value)
-    assert "Names" not in refused.value.detail, "what leaves the site quotes no name"
+    [description] = [each.fields for each in refused.value.choices if offered in each.fields.values()]
+    assert "{case}" not in refused.value.detail, "what leaves the site quotes no name"
+    declare(tmp_path, **description)
+    assert (sizes_of(tmp_path), sum(case.is_labelled for case in find_cases(tmp_path).cases)) == (sizes, 12)
+    (tmp_path / "dataset.json").unlink()
     declare(tmp_path, **fields)
     assert sizes_of(tmp_path) == sizes
 
