@@ -26,13 +26,19 @@ class ExplainedError(RefusedError):
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """One way to read a folder, with the fields of dataset.json that describe it."""
+    """One way to read a folder, with the fields of dataset.json that describe it.
+
+    Attributes:
+        cases: how many it gives; 0 if it has not been tried.
+    """
 
     meaning: str
     fields: Mapping[str, Any]
+    cases: int = 0
 
     def __str__(self) -> str:
-        return f"{self.meaning}:\n  {json.dumps(self.fields, ensure_ascii=False)}"
+        count = f" ({self.cases} cases)" if self.cases > 1 else ""
+        return f"{self.meaning}{count}:\n  {json.dumps(self.fields, ensure_ascii=False)}"
 
 
 class UndescribedError(ExplainedError):

@@ -22,7 +22,8 @@ from fedward_imaging.datasets.cases import (
 from fedward_imaging.datasets.description import DESCRIPTION, Description, find_description
 from fedward_imaging.datasets.discovery.class_source import FOLDER_TARGET, from_folders, from_tables
 from fedward_imaging.datasets.discovery.layouts import detect_layout, find_cases
-from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, without_numbered_masks
+from fedward_imaging.datasets.discovery.mask_content import mask_kinds
+from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, is_modality, without_numbered_masks
 from fedward_imaging.datasets.discovery.pairing import without_masks
 from fedward_imaging.datasets.discovery.pairs import declared_cases, have_sizes_of_scans
 from fedward_imaging.datasets.discovery.unlabelled import (
@@ -33,7 +34,7 @@ from fedward_imaging.datasets.discovery.unlabelled import (
     scan_files,
 )
 from fedward_imaging.datasets.files import count_kinds, walk
-from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, setting
+from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError, descriptions_for, setting
 from fedward_imaging.datasets.splits.proposals import resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
 from fedward_imaging.datasets.tables.label_table import TABLE
@@ -43,6 +44,7 @@ from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading
 from fedward_imaging.datasets.tables.table_search import Candidates, find_tables, has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
+from fedward_imaging.datasets.words import folder_words
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -130,7 +132,7 @@ def find_any(root: Path, layout: str = "auto") -> Folder:
         folder = find_cases(root, layout)
     except RefusedError as refused:
         if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (classified := _unasked(root, layout, refused)):
-            return classified
+            return replace(classified, notices=classified.notices + _unread_mask_notices(classified, refused))
         raise
     if folder.format == PAIRS_FORMAT:
         return _rather_classified(folder, root) or folder
@@ -171,18 +173,45 @@ def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Fo
     description = find_description(root, files)
     if description.mask_paths or description.case_tables:
         return None
-    if has_table(files) or description.scan_paths:
-        return find_classified(root, None, layout)
+    is_meant = has_table(files) or bool(description.scan_paths)
     has_masks = refusal.has_masks if isinstance(refusal, UndescribedError) else isinstance(refusal, ExplainedError)
     try:
         folder = find_classified(root, None, layout)
     except RefusedError as refused:
-        if refusal and not has_masks and isinstance(refused, ExplainedError):
+        if not has_masks and (is_meant or (refusal and isinstance(refused, ExplainedError))):
             raise
         return None
+    if is_meant:
+        return folder
     if folder.table:
         return None if has_masks and not folder.is_table_chosen else folder
-    return folder if folder.declared_targets or _has_evident_classes(folder, has_masks=has_masks) else None
+    if folder.declared_targets:
+        return folder
+    return (
+        folder
+        if _has_evident_classes(folder, has_masks=has_masks) and not _has_class_of_masks(folder, refusal)
+        else None
+    )
+
+
+def _has_class_of_masks(folder: Folder, refusal: RefusedError | None) -> bool:
+    """Return whether one folder holds only masks, and a description pairs them with the scans of another."""
+    assert folder.root is not None
+    cases = [case for case in folder.cases if case.is_labelled]
+    masks = {path for kind in mask_kinds(folder.root, [case.files[0] for case in cases]) for path in kind}
+    classes = {name for case in cases for name in case.classes.values()}
+    of_scans = {name for case in cases if case.files[0] not in masks for name in case.classes.values()}
+    is_suspect = bool(of_scans) and of_scans != classes
+    return is_suspect and isinstance(refusal, UndescribedError) and any(each.cases for each in refusal.choices)
+
+
+def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Notice, ...]:
+    """Offer the descriptions for segmenting a folder that was classified only because its masks are unclear."""
+    if not isinstance(refusal, UndescribedError) or not refusal.has_masks or classified.declared_targets:
+        return ()
+    message = f"the folder is read for classification, without its masks: {refusal.detail.partition('; ')[0]}"
+    remedy = "To classify, name a target. To segment, put the description that fits into dataset.json:"
+    return (Notice(NoticeCode.FILES_UNUSED, 1, message, remedy, setting=descriptions_for(refusal)),)
 
 
 def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
@@ -192,7 +221,8 @@ def _has_evident_classes(folder: Folder, *, has_masks: bool) -> bool:
     # Beside masks, folders may also hold patients, or versions of the same scans.
     are_numbered = all(any(map(str.isdecimal, name)) for name in classes)
     are_versions = 2 * len({path.name for case in folder.cases for path in case.files}) <= len(folder.cases)
-    return not (has_masks and (are_numbered or are_versions))
+    are_modalities = all(any(map(is_modality, folder_words(name))) for name in classes)
+    return not (has_masks and (are_numbered or are_versions or are_modalities))
 
 
 def _rather_classified(pairs: Folder, root: Path) -> Folder | None:

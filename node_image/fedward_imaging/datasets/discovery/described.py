@@ -58,6 +58,8 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
         values = {name: value for name, value in reading.items() if name != CHANNEL}
         identity = frozenset(values.items()) if CHANNEL in reading else path
         owners[key].setdefault(identity, Entry(values)).scans.append((reading.get(CHANNEL, ""), path))
+    entries = [entry for group in owners.values() for entry in group.values()]
+    owners |= {key: owners[of_scan] for key, of_scan in _with_other_zeros(drawn, owners).items()}
     strays = []
     for path, fit in masks.items():
         key, (reading, *_) = fit.choose(owners)
@@ -65,7 +67,6 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
             _add_mask(_only_owner(list(owners[key].values()), path, paths), path, reading, paths)
         else:
             strays.append(path)
-    entries = [entry for group in owners.values() for entry in group.values()]
     found = list_cases(entries, description, DESCRIPTION)
     others = {path: text for path, text in paths.items() if path not in scans and path not in masks}
     notices = (
@@ -141,6 +142,18 @@ def _readings(pattern: PathPattern, text: str, description: Description) -> list
         if all(values.values()):
             readings.append(values)
     return readings
+
+
+def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) -> dict[_Key, _Key]:
+    """Map the mask 007 to the scan 7, unless leading zeros tell any scans or any masks apart."""
+
+    def plain(key: _Key) -> _Key:
+        return tuple(value.lstrip("0") or "0" if value.isdecimal() else value for value in key)
+
+    scans = {plain(key): key for key in of_scans}
+    masks = {plain(key): key for key in of_masks}
+    are_distinct = len(scans) == len(of_scans) and len(masks) == len(of_masks)
+    return {masks[each]: scans[each] for each in scans.keys() & masks.keys()} if are_distinct else {}
 
 
 def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str]) -> Entry:

@@ -97,7 +97,7 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
 
 
 def _first_pairing(root: Path, images: Sequence[Path], description: Description) -> _Pairing | None:
-    """Return the first reading that is clear and pairs most of its masks, or else the one that pairs most."""
+    """Return the first reading that is clear and pairs most files, or else the one with most labelled scans."""
     pairings = []
     for every_mask in _possible_masks(root, images):
         for text in _texts(description):
@@ -107,10 +107,15 @@ def _first_pairing(root: Path, images: Sequence[Path], description: Description)
         others = [path for path in images if path not in every_mask]
         if masks and others:
             pairing = _best_pairing(root, chosen_scans(root, others, description), masks, description)
-            if 2 * len(pairing.partners) > len(masks) and not _why_unclear(root, pairing, description):
+            pairs_most = 2 * len(pairing.partners) > max(len(masks), len(pairing.scans))
+            if pairs_most and not _why_unclear(root, pairing, description):
                 return pairing
             pairings += [pairing] if pairing.partners else []
-    return max(pairings, key=lambda pairing: pairing.score, default=None)
+
+    def merit(pairing: _Pairing) -> tuple[int, bool]:
+        return min(len(pairing.drawn), len(pairing.partners)), not _why_unclear(root, pairing, description)
+
+    return max(pairings, key=merit, default=None)
 
 
 def _possible_masks(root: Path, images: Sequence[Path]) -> Iterator[set[Path]]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -31,10 +32,12 @@ from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
-from fedward_imaging.datasets.splits.proposals import resolve
+from fedward_imaging.datasets.splits.patients import group_cases
+from fedward_imaging.datasets.splits.proposals import Proposal, Topic, resolve
 from fedward_imaging.datasets.splits.sources import declared_proposals, settle
-from fedward_imaging.datasets.splits.split_files import with_test_scans
+from fedward_imaging.datasets.splits.split_files import SPLIT, with_test_scans
 from fedward_imaging.datasets.tables.other_tables import check_declared_columns, read_beside_masks, with_unread_lists
+from fedward_imaging.datasets.tables.table_search import has_table
 from fedward_imaging.datasets.voxels.colours import with_colours
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.datasets.labels import label_name
@@ -103,7 +106,7 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     assert root is not None
     proposals = declared_proposals(folder, description)
     if folder.format != PAIRS_FORMAT:
-        return settle(folder, description, proposals)
+        return settle(folder, description, proposals + _of_label_table(resolve(folder, proposals), description, files))
     if folder.case_tables:
         # Another table may still have the patients or the split that the table of cases lacks.
         lacks = {
@@ -118,6 +121,21 @@ def _with_patients_and_split(folder: Folder, description: Description, files: li
     check_declared_columns(folder, description)
     folder = settle(folder, description, proposals + of_table, grouping_folders(root, folder.cases))
     return folder if description.document.keys() & {"training", *VALIDATION_KEYS} else with_unread_lists(folder, files)
+
+
+def _of_label_table(folder: Folder, description: Description, files: list[Path]) -> list[Proposal]:
+    """Return what a labels.csv adds to a standard layout: a split if it has none, and patients that join its cases.
+
+    Patients that only rename cases are not followed, because the split is drawn by these names.
+    """
+    proposals: list[Proposal] = []
+    if has_table(files) or description.tables:
+        with suppress(RefusedError):  # reported when the classes are read
+            _, proposals = read_beside_masks(folder, files, description)
+    before, after = (len(set(group_cases(each.cases, None))) for each in (folder, resolve(folder, proposals)))
+    has_split = Topic.SPLIT in folder.sources or any(path.name == SPLIT for path in files)
+    is_wanted = {Topic.PATIENTS: after < before, Topic.SPLIT: not has_split}
+    return [each for each in proposals if is_wanted[each.topic]]
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:

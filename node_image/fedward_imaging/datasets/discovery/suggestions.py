@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import json
-import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice, permutations
+from itertools import chain, islice, permutations
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +14,8 @@ from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, with_mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, is_named_scan
-from fedward_imaging.datasets.discovery.mask_content import kinds_of
+from fedward_imaging.datasets.discovery.mask_content import kinds_of, mask_kinds
+from fedward_imaging.datasets.discovery.masks import is_modality
 from fedward_imaging.datasets.discovery.pairing import find_partners
 from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns, rough_pattern
 from fedward_imaging.datasets.files import image_files
@@ -23,6 +23,7 @@ from fedward_imaging.datasets.refusals import Choice
 from fedward_imaging.datasets.splits.patient_folders import are_collections, grouping_folders
 from fedward_imaging.datasets.words import Words, path_words, pieces_of, relative_path
 from fedward_imaging.io.formats import ending_of
+from fedward_protocol.datasets.channels import channel_name
 
 Link = tuple[Case, Path]
 """A scan, and a mask that may belong to it."""
@@ -48,7 +49,10 @@ class Suggestions:
     def for_scans(self, kinds: Mapping[str, Sequence[Link]]) -> Iterator[Choice]:
         """Yield a description for each kind of scan, and one with all kinds as channels and the masks of the first."""
         for name, links in islice(kinds.items(), _MOST_KINDS):
-            yield from self._for_masks(f'only the scans "{name}"', links)
+            named = [(_with_channel(scan, name), mask) for scan, mask in links]
+            yield from self._for_masks(f'only the scans "{name}"', named)
+        if any(len(scan.image_files) > 1 for links in kinds.values() for scan, _ in links):
+            return
         first, *_ = kinds.values()
         scans = sorted({scan.files[0] for scan, _ in first})
         images: dict[Path, dict[str, Volume]] = defaultdict(dict)
@@ -63,9 +67,9 @@ class Suggestions:
         """Yield descriptions for a folder in which no mask was found to be named after a scan."""
         base = self.description.folder
         images = image_files(self.files)
-        masks = [path for path in images if is_named_mask(base, path)]
+        masks = _likely_masks(base, images)
         scans = sorted(set(images).difference(masks))
-        if links := self._by_folder(scans, masks):
+        if links := max(self._by_folder(scans, masks), self._by_words(scans, masks), key=len):
             yield from self.for_links(links)
             return
         kinds = sorted(kinds_of(base, images), key=len, reverse=True)[: _MOST_KINDS - 1]
@@ -82,7 +86,7 @@ class Suggestions:
 
     def _for_masks(self, about_scans: str, links: Sequence[Link]) -> Iterator[Choice]:
         if len({scan.image_files for scan, _ in links}) == len(links):
-            yield from self._choice([about_scans or "each scan with the mask beside it"], {"": links})
+            yield from self._choice([about_scans or "each scan with its mask"], {"": links})
             return
         kinds = self._kinds(links, [(mask, scan.files[0]) for scan, mask in links])
         do_kinds_recur = 2 * len(kinds) <= len(links)
@@ -105,7 +109,7 @@ class Suggestions:
         if patients and not are_collections(set(filter(None, patients))):
             cases = [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
         if fields := checked_patterns(base, cases, self.files):
-            yield Choice(f"{', '.join(filter(None, meaning))} ({len(cases)} cases)", fields)
+            yield Choice(", ".join(filter(None, meaning)), fields, len(cases))
 
     def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[Choice]:
         base = self.description.folder
@@ -120,27 +124,31 @@ class Suggestions:
 
     def _kinds(self, links: Sequence[Link], pairs: Sequence[tuple[Path, Path]]) -> dict[str, list[Link]]:
         """Group links by the words that only the first file of each pair has, with the largest group first."""
-
-        def words(path: Path) -> list[str]:
-            folders, stem = path_words(self.description.folder, path)
-            return [piece for word in (*folders, *stem) for piece in pieces_of(word)]
-
-        groups: dict[Words, list[Link]] = defaultdict(list)
-        for link, (path, partner) in zip(links, pairs, strict=True):
-            own = list(Counter(words(path)) - Counter(words(partner)))
-            # A case's number that the path repeats does not make a kind.
-            own = [word for word in own if not re.fullmatch(r"\d\d+", word) or word not in words(partner)]
-            groups[*sorted(own, key=words(path)[::-1].index, reverse=True), ending_of(path.name)[1:]].append(link)
-        shared = set.intersection(*map(set, groups))
+        base = self.description.folder
+        groups: dict[tuple[Words, str], list[Link]] = defaultdict(list)
+        for link, (path, _), words in zip(links, pairs, _own_words(base, pairs), strict=True):
+            groups[words, ending_of(path.name)].append(link)
+        shared = set.intersection(*(set(words) for words, _ in groups))
+        differ_in_words = len({words for words, _ in groups}) > 1
         kinds = defaultdict(list)
-        for own_words, members in sorted(groups.items(), key=lambda item: -len(item[1])):
-            telling = [word for word in own_words[:-1] if word not in shared]
-            kinds["_".join(telling or own_words[-2:-1] or own_words)] += members
+        for (words, ending), members in sorted(groups.items(), key=lambda item: (-len(item[1]), len(item[0][0]))):
+            telling = dict.fromkeys(word for word in words if word not in shared) or words[-1:]
+            kinds["_".join(telling) if telling and differ_in_words else ending[1:]] += members
         return kinds
 
     def _partners(self, scans: Sequence[Path], others: Sequence[Path]) -> list[Link]:
         partners = find_partners(self.description.folder, scans, others)
         return [(_scan(scans[found[0]]), other) for other, found in partners.items() if len(found) == 1]
+
+    def _by_words(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
+        """Link the files whose paths agree in all words that occur among both scans and masks, wherever they stand."""
+        words = {path: frozenset(_words(self.description.folder, path)) for path in (*scans, *masks)}
+        common = {word for path in scans for word in words[path]} & {word for path in masks for word in words[path]}
+        by_words = defaultdict(list)
+        for scan in scans:
+            by_words[words[scan] & common].append(scan)
+        fitting = {mask: by_words[words[mask] & common] for mask in masks if words[mask] & common}
+        return [(_scan(scan), mask) for mask, found in fitting.items() if len(found) <= _MOST_KINDS for scan in found]
 
     def _by_folder(self, scans: Sequence[Path], masks: Sequence[Path]) -> list[Link]:
         """Link each mask to the only scan in the nearest folder around it that has any."""
@@ -164,3 +172,46 @@ def for_tables(tables: Iterable[Mapping[str, Any]]) -> list[Choice]:
 
 def _scan(path: Path) -> Case:
     return Case("", {UNNAMED_CHANNEL: Volume(path)}, None)
+
+
+def _words(base: Path, path: Path) -> Words:
+    folders, stem = path_words(base, path)
+    return folders + stem
+
+
+def _own_words(base: Path, pairs: Sequence[tuple[Path, Path]]) -> list[Words]:
+    """Return the words of each pair's first file, without those that name its case.
+
+    A word names the case if the partner has it or its number, and so have the partners of all other paths of that
+    length at that place. So the observer 1 of the case 1 stays.
+    """
+    rows = [
+        (_words(base, path), set(chain.from_iterable(map(pieces_of, _words(base, partner))))) for path, partner in pairs
+    ]
+    own_places = {
+        (len(words), place, piece.isdecimal())
+        for words, of_partner in rows
+        for place, word in enumerate(words)
+        for piece in pieces_of(word)
+        if piece not in of_partner
+    }
+
+    def rest_of(words: Words, place: int) -> str:
+        return "".join(
+            piece for piece in pieces_of(words[place]) if (len(words), place, piece.isdecimal()) in own_places
+        )
+
+    return [tuple(filter(None, (rest_of(words, place) for place in range(len(words))))) for words, _ in rows]
+
+
+def _with_channel(scan: Case, kind: str) -> Case:
+    """Name a scan's only channel after its kind, if that is a modality."""
+    is_named = is_modality(channel_name(kind)) and len(scan.image_files) == 1
+    return replace(scan, images={kind: Volume(scan.files[0])}) if is_named else scan
+
+
+def _likely_masks(base: Path, images: Sequence[Path]) -> list[Path]:
+    """Return the images that are named like masks or, without any, those that alone look like masks."""
+    named = [path for path in images if is_named_mask(base, path)]
+    masks = named or sorted(chain.from_iterable(mask_kinds(base, images)))
+    return masks if len(masks) < len(images) else []

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Notice, notice_about
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
-from fedward_imaging.datasets.splits.split_names import folder_side, is_container
+from fedward_imaging.datasets.splits.split_names import folder_side, is_container, side_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
 
@@ -28,8 +29,11 @@ def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
 
 
 def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
-    """Warn about the cases that may be trained on although their folder is named like one that is held out."""
+    """Warn about the cases that may be trained on although their folder or file is named as held out."""
     sides = [folder_side(_folders(root, case)) for case in cases]
+    by_name = [side_within(stem_of(case.files[0].name)) if case.files else None for case in cases]
+    if not any(sides) and TRAINING in by_name:
+        sides = by_name
     suspects = [
         case.name
         for case, side in zip(cases, sides, strict=True)
@@ -38,7 +42,7 @@ def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice
     return notice_about(
         suspects if len(_of_labelled(cases, sides)) > 1 else [],
         NoticeCode.SPLIT_NOT_APPLIED,
-        "cases may be trained on, although their folder is named like a validation or test split",
+        "cases may be trained on, although their folder or file is named like a validation or test split",
         'To hold them out, list them so in the data set\'s split, or write {split} for that name in "scanPath".',
     )
 

@@ -219,3 +219,23 @@ def test_a_description_that_may_mean_something_else_gets_a_warning(tmp_path, pat
 def test_a_job_without_a_target_on_folders_of_classes_is_told_the_target(tmp_path):
     with pytest.raises(RefusedError, match="--target class"):
         survey(lay_out(tmp_path, "cyst/a{n}.png|solid/b{n}.png", ""))
+
+
+@pytest.mark.parametrize(
+    ("scan", "mask", "other"),
+    [
+        ("images/{n}.png", "masks/{n:04}.png", ""),
+        ("export/K{p}/v{n}.png", "final/K{p}-v{n}/{n}7.png", ""),
+        ("c{n}/image.png", "c{n}/reader10.png", "c{n}/reader11.png"),
+    ],
+)
+def test_the_first_offered_description_gives_every_pair(tmp_path, scan, mask, other):
+    lay_out(tmp_path, scan, f"{mask}|{other}")
+    declare(tmp_path, **printed_descriptions(tmp_path)[0])
+    assert pairs_of(tmp_path) == {(scan.format(n=n, p=n // 2), mask.format(n=n, p=n // 2)) for n in NUMBERS}
+
+
+def test_unclear_masks_are_offered_beside_a_table_of_classes_too(tmp_path):
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}_ann.png|masks/{n}_bob.png")
+    (tmp_path / "labels.csv").write_text("image,grade\n" + "".join(f"{n}.png,{n % 2}\n" for n in NUMBERS))
+    assert {"scanPath": "images/{case}.png", "maskPath": "masks/{case}_bob.png"} in printed_descriptions(tmp_path)

@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from tests.unit.imaging.datasets.sites import declare, split_of
+from tests.unit.imaging.datasets.sites import NAMES, declare, nnunet, split_of
 from tests.unit.imaging.datasets.test_pairs import NUMBERS, lay_out, warnings_of
 
 from fedward_cli.data.split import split_dataset
@@ -93,3 +93,15 @@ def test_the_list_of_a_test_set_with_its_own_numbering_is_no_split(tmp_path):
             "filename,size\n" + "".join(f"{n}.png,0.{n}\n" for n in numbers)
         )
     assert warnings_of(tmp_path) == {}
+
+
+def test_both_tasks_take_patients_and_split_from_the_table_of_a_standard_layout(tmp_path):
+    rows = "".join(f"{name},K{n // 2},{'test' if n < 2 else 'train'},{n % 2}\n" for n, name in enumerate(NAMES))
+    (nnunet(tmp_path) / "labels.csv").write_text(f"case,patient,split,grade\n{rows}")
+    for folder in both_tasks(tmp_path):
+        assert [(case.patient, case.side) for case in folder.cases[::2]] == [("K0", "test"), ("K1", None), ("K2", None)]
+
+
+def test_files_that_are_named_for_testing_are_not_trained_on_silently(tmp_path):
+    lay_out(tmp_path, "train_{n}.png|testA_{n}.png", "train_{n}_drawn.png|testA_{n}_drawn.png")
+    assert warnings_of(tmp_path)["SplitNotApplied"].count == 12
