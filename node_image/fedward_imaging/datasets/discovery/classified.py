@@ -101,16 +101,17 @@ def find_with_targets(
         wanted = reading.wanted
         proposals += reading.proposals
         cases = [case for index, case in enumerate(reading.cases) if index < len(scans) or case.lines]
-        folder = replace(reading.record_in(folder), format=TABLE_FORMAT, is_table_chosen=candidates.are_chosen)
+        folder = replace(reading.record_in(folder), is_table_chosen=candidates.are_chosen)
         folder = replace(folder, cases=tuple(cases))
     else:
         wanted = wanted or {FOLDER_TARGET: ()}
-        folder, grouping = from_folders(replace(folder, format=FOLDERS_FORMAT), wanted, description)
+        folder, grouping = from_folders(folder, wanted, description)
     folder, of_columns = read_beside_classes(folder, candidates, wanted, description)
     folder = settle(replace(folder, targets=tuple(wanted)), description, of_columns + proposals, grouping)
     cases, notices = _with_wanted_classes(folder.cases, wanted) if has_classes else (list(folder.cases), ())
     folder = replace(
         folder,
+        format=TABLE_FORMAT if reading else FOLDERS_FORMAT,
         cases=tuple(sorted(cases, key=lambda case: case.name)),
         test_cases=tuple(case for case in folder.test_cases if case.side == TEST),
         description=description.folder / DESCRIPTION if description.document else None,

@@ -27,7 +27,7 @@ from fedward_imaging.datasets.description import (
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
 from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
-from fedward_imaging.datasets.files import versions, walk
+from fedward_imaging.datasets.files import image_files, versions, walk
 from fedward_imaging.datasets.names import is_ct, normal_name, wanted_channels
 from fedward_imaging.datasets.refusals import UndescribedError
 from fedward_imaging.datasets.regions import BRATS_REGIONS, painting_order, region_names, share_values
@@ -153,7 +153,7 @@ def detect_layout(description: Description, files: list[Path], wanted: str) -> F
 def _detect_with_pairs(root: Path, description: Description, files: list[Path], wanted: str) -> Folder | None:
     """Look for scans beside masks if no other layout finds any labels."""
     from fedward_imaging.datasets.discovery.pairs import find_pairs  # layouts are imported without image libraries
-    from fedward_imaging.datasets.discovery.suggestions import Suggestions
+    from fedward_imaging.datasets.discovery.suggestions import Suggestions, likely_masks
 
     if description.lists_cases or (description.mask_names and wanted == "auto"):
         return find_pairs(root, description, files)
@@ -168,7 +168,10 @@ def _detect_with_pairs(root: Path, description: Description, files: list[Path], 
         raise UndescribedError(cause, Suggestions(description, files).for_unpaired, f"{remedy}, or ") from None
     if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
         return folder
-    return find_pairs(root, description, files) or folder
+    if pairs := find_pairs(root, description, files):
+        return pairs
+    # Scans that are only named as in BraTS need a description if their masks lie elsewhere.
+    return folder if folder and not likely_masks(root, image_files(files)) else None
 
 
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
@@ -176,7 +179,7 @@ def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
 
     description = find_description(root, files)
     other = detect_layout(description, files, "auto")
-    if other is not None and other.cases:
+    if wanted != "auto" and other is not None and other.cases:
         detail = f"data.format is {wanted}, but the folder is laid out as {other.format}; set it to auto"
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
     is_listed = "training" in description.document or (description.folder / "imagesTr").is_dir()

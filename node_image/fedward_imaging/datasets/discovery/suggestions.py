@@ -67,7 +67,7 @@ class Suggestions:
         """Yield descriptions for a folder in which no mask was found to be named after a scan."""
         base = self.description.folder
         images = image_files(self.files)
-        masks = _likely_masks(base, images)
+        masks = likely_masks(base, images)
         scans = sorted(set(images).difference(masks))
         if links := max(self._by_folder(scans, masks), self._by_words(scans, masks), key=len):
             yield from self.for_links(links)
@@ -210,7 +210,7 @@ def _with_channel(scan: Case, kind: str) -> Case:
     return replace(scan, images={kind: Volume(scan.files[0])}) if is_named else scan
 
 
-def _likely_masks(base: Path, images: Sequence[Path]) -> list[Path]:
+def likely_masks(base: Path, images: Sequence[Path]) -> list[Path]:
     """Return the images that are named like masks or, without any, those that alone look like masks."""
     named = [path for path in images if is_named_mask(base, path)]
     masks = named or sorted(chain.from_iterable(mask_kinds(base, images)))

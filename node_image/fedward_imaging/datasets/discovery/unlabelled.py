@@ -12,6 +12,7 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import Case, Volume
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
+from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.discovery.pairing import without_masks
@@ -40,7 +41,8 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     """Group files into scans with distinct names.
 
     A scan is one file with all channels, or files named CASE_0000, CASE_CHANNEL or CASE/CHANNEL. Numbers and the
-    volumes of a file follow a dataset.json in their folder or the one above, else the order of `channels`.
+    volumes of a file follow a dataset.json in their folder or the one above, else the order of `channels`. A folder
+    whose dataset.json has a "scanPath" is read by that.
 
     Args:
         inputs: files, and folders that are searched at any depth, without the labels in them.
@@ -49,7 +51,9 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     Raises:
         RefusedError: DATASET_EMPTY if an input is missing or has no image.
     """
-    found = _scans(_image_files(inputs), channels)
+    described = {given: _described_scans(given.resolve(), channels) for given in inputs}
+    found = _scans(_image_files([given for given in inputs if not described[given]]), channels)
+    found += [scan for scans in described.values() for scan in scans]
     if len(inputs) == 1 and inputs[0].is_file():
         # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
         found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
@@ -133,6 +137,15 @@ def _scans(files: Sequence[Path], channels: Sequence[str]) -> list[tuple[Path, C
         first_file = parts[0][1]
         found += _cases(scan, parts, channels, numbering(first_file.parent))
     return found
+
+
+def _described_scans(folder: Path, channels: Sequence[str]) -> list[tuple[Path, Case]]:
+    """Return the scans of a folder's "scanPath", if it has one, each with the path that it is named after."""
+    if not (folder / DESCRIPTION).is_file() or not (description := read_description(folder / DESCRIPTION)).scan_paths:
+        return []
+    numbering = dict(_numbering(folder, list(map(plain_channel, channels))))
+    cases = described_cases(replace(description, channels=numbering), walk(folder)[0]).cases
+    return [(folder / case.name, Case("", case.images, None)) for case in cases]
 
 
 def _image_files(inputs: Sequence[Path]) -> list[Path]:

@@ -53,7 +53,7 @@ def settle(
     """
     root = folder.root
     assert root is not None
-    is_described = description.lists_cases or (folder.has_masks and folder.format in LISTED_FORMATS)
+    is_described = _is_described(folder, description)
     has_patients = any(each.topic is Topic.PATIENTS and each.rank > Rank.FOLDER for each in proposals)
     guessed: list[Proposal] = []
     doubts: tuple[Notice, ...] = ()
@@ -76,6 +76,12 @@ def settle(
     with suppress(RefusedError):  # reported when the cases are divided
         notices += unfollowed_folder_notices(root, follow_split_json(root, folder.cases))
     return replace(folder, notices=notices + doubts + fold_notices(description))
+
+
+def _is_described(folder: Folder, description: Description) -> bool:
+    """A labels.csv extends the list of dataset.json: the DICOM import puts scans with only a class in imagesTs."""
+    has_own_table = folder.is_table_chosen and not description.tables
+    return description.lists_cases or (folder.format in LISTED_FORMATS and (folder.has_masks or has_own_table))
 
 
 def _folder_patients(

@@ -13,6 +13,7 @@ from fedward_cli.data.split import split_dataset
 from fedward_cli.data.text import check_text
 from fedward_imaging.datasets.discovery.classified import find_any, find_classified
 from fedward_imaging.datasets.discovery.layouts import find_cases
+from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.survey import survey
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
@@ -226,6 +227,7 @@ def test_a_job_without_a_target_on_folders_of_classes_is_told_the_target(tmp_pat
     [
         ("images/{n}.png", "masks/{n:04}.png", ""),
         ("export/K{p}/v{n}.png", "final/K{p}-v{n}/{n}7.png", ""),
+        ("export/K{p}/v{n}_t1.nii", "final/K{p}-v{n}/{n}7.nii", ""),
         ("c{n}/image.png", "c{n}/reader10.png", "c{n}/reader11.png"),
     ],
 )
@@ -239,3 +241,11 @@ def test_unclear_masks_are_offered_beside_a_table_of_classes_too(tmp_path):
     lay_out(tmp_path, "images/{n}.png", "masks/{n}_ann.png|masks/{n}_bob.png")
     (tmp_path / "labels.csv").write_text("image,grade\n" + "".join(f"{n}.png,{n % 2}\n" for n in NUMBERS))
     assert {"scanPath": "images/{case}.png", "maskPath": "masks/{case}_bob.png"} in printed_descriptions(tmp_path)
+
+
+def test_prediction_reads_a_described_folder_as_training_does(tmp_path):
+    lay_out(tmp_path, "early/{n}.nii|late/{n}.nii|preview/{n}.png", "drawn/{n}.nii", (10, 11))
+    declare(tmp_path, scanPath={"CT": "early/{case}.nii", "PET": "late/{case}.nii"}, maskPath="drawn/{case}.nii")
+    scans = {case.name: case.images for case in find_scans([tmp_path], ["ct", "pet"])}
+    assert scans == {case.name: case.images for case in find_cases(tmp_path).cases}
+    assert scans["10"]["pet"].path == tmp_path / "late/10.nii"
