@@ -17,6 +17,7 @@ nav:
       - Data: data.md
       - Label values and colours: label-values.md
       - Import DICOM: dicom.md
+      - Import annotations: annotations.md
       - Check and split data: data-check.md
   - Training:
       - Jobs: researcher.md

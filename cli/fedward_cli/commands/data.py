@@ -11,7 +11,9 @@ import typer
 
 from fedward_cli.errors import FAILED, InputError, visible
 
-data = typer.Typer(no_args_is_help=True, help="Import DICOM, check data sets, and split one into simulated hospitals.")
+data = typer.Typer(
+    no_args_is_help=True, help="Import DICOM or annotations, check data sets, and split one into simulated hospitals."
+)
 
 Layout = Annotated[str, typer.Option("--format", help="Layout of the folder, as in data.format.")]
 PatientPattern = Annotated[
@@ -63,9 +65,10 @@ def import_dicom(
         typer.Option("--target", metavar="COLUMN", help="Import this column of that table. Can be repeated."),
     ] = None,
 ) -> None:
-    """Turn DICOM with contours or a table of classes into a data set. Exits with 1 if something is not imported.
+    """Turn DICOM or an annotation tool's export into a data set. Exits with 1 if something is not imported.
 
-    Run it again to resume, or to add new studies. Faces and burnt-in text are not removed.
+    DICOM needs contours or a table of classes; run it again to resume, or to add new studies. Annotations are those of
+    COCO, LabelMe, CVAT or QuPath. Faces and burnt-in text are not removed.
     """
     from fedward_imaging.importing.workers import warm_up
 

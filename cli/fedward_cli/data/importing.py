@@ -15,6 +15,7 @@ from fedward_cli.data.rules_file import load_rules
 from fedward_cli.errors import InputError
 from fedward_cli.jobs.machine import cores
 from fedward_imaging.dicom.files import Source
+from fedward_imaging.importing.annotations.export import find_export
 from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.run import import_dicom, preview
@@ -53,6 +54,12 @@ def run_import(
     workers = workers or cores()
     report = Report()
     try:
+        if origin.source and origin.path and (export := find_export(origin.path)):
+            if rules_file or labels or targets or origin.studies or origin.token_file or origin.ca_file:
+                raise InputError("the source has annotations and no DICOM; give it without the options for DICOM")
+            from fedward_cli.data.import_annotations import run_annotation_import  # DICOM needs none of its libraries
+
+            return run_annotation_import(export, out, progress)
         if out is not None:
             check_places(origin.path, out, state)
         table = _table(labels, targets, out)

@@ -23,13 +23,15 @@ def _decode_unicode(content: bytes) -> str:
     return content.decode(json.detect_encoding(content))
 
 
-def read_text(path: Path, reason: Reason, decode: Callable[[bytes], str] = _decode_unicode) -> str:
-    """Read a file of at most `MOST_BYTES`; by default UTF-8, UTF-16 or UTF-32, with or without a byte order mark."""
+def read_text(
+    path: Path, reason: Reason, decode: Callable[[bytes], str] = _decode_unicode, most_bytes: int = MOST_BYTES
+) -> str:
+    """Read a file of at most `most_bytes`; by default UTF-8, UTF-16 or UTF-32, with or without a byte order mark."""
     try:
         if not path.is_file():
             raise FileNotFoundError
-        if path.stat().st_size > MOST_BYTES:
-            raise RefusedError(reason, f"{path.name} is larger than the limit of {MOST_BYTES >> 20} MiB; shorten it")
+        if path.stat().st_size > most_bytes:
+            raise RefusedError(reason, f"{path.name} is larger than the limit of {most_bytes >> 20} MiB; shorten it")
         return decode(path.read_bytes())
     except OSError as error:
         detail = f"{path.name} cannot be opened ({type(error).__name__}); make it a readable file"
@@ -39,13 +41,13 @@ def read_text(path: Path, reason: Reason, decode: Callable[[bytes], str] = _deco
         raise RefusedError(reason, f"{path.name} is not UTF-8 at line {line}; save it as UTF-8") from error
 
 
-def read_json(path: Path, reason: Reason) -> Any:
+def read_json(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> Any:
     """Read a JSON file.
 
     Raises:
         RefusedError: with `reason`, if it is invalid, exceeds a limit, or gives one key two values.
     """
-    text = read_text(path, reason)
+    text = read_text(path, reason, most_bytes=most_bytes)
     try:
         document = json.loads(text, object_pairs_hook=_without_repeats)
         _check_depth(document)

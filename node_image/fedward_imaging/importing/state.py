@@ -102,6 +102,11 @@ def default_state() -> Path:
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
 
 
+def is_empty_folder(folder: Path) -> bool:
+    """Return whether a folder holds at most hidden files and a new volume's lost+found."""
+    return folder.is_dir() and all(path.name == "lost+found" or path.name[0] == "." for path in folder.iterdir())
+
+
 def check_places(source: Path | None, out: Path | None, state: Path) -> None:
     """Check that the source stays unchanged, and that nothing with identifiers lies in the data set."""
     places = {"the source": source, "the data set": out, "the state (--state)": state}
@@ -111,7 +116,7 @@ def check_places(source: Path | None, out: Path | None, state: Path) -> None:
             raise CannotImportError(f"{inner_name}, {inner}, lies in {outer_name}, {outer}; give separate folders")
     if out is None or not out.exists() or (out / MARKER).exists():
         return
-    if not out.is_dir() or any(path.name != "lost+found" and path.name[0] != "." for path in out.iterdir()):
+    if not is_empty_folder(out):
         raise CannotImportError(f"{out} is neither empty nor the result of an import; give a new folder")
 
 

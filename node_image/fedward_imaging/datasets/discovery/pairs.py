@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
 from fedward_imaging.datasets.cases import IGNORE, PAIRS_FORMAT, Case, Folder, Labels
 from fedward_imaging.datasets.description import Description, invalid, parse_description
 from fedward_imaging.datasets.discovery.case_list import CaseList
@@ -19,7 +20,7 @@ from fedward_imaging.datasets.discovery.masks import with_named_labels
 from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
-from fedward_imaging.datasets.refusals import UndescribedError
+from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError
 from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
@@ -67,9 +68,14 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
         "For DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
     )
     images = image_files(files)
+    has_masks = any(is_named_mask(root, path) for path in images)
+    if annotations := describe_annotations(files):
+        if has_masks:
+            return UndescribedError(annotations, Suggestions(description, files).for_unpaired, f"{IMPORT_REMEDY}, or ")
+        detail = f"{annotations}; {IMPORT_REMEDY}"
+        return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, detail)
     if not images:
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")
-    has_masks = any(is_named_mask(root, path) for path in images)
     advice = "" if has_masks else f"{advice}. To classify, name a target. To segment, "
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 

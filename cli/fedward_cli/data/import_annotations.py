@@ -1,0 +1,38 @@
+"""Run `fedward data import` on the export of an annotation tool."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from shlex import quote
+
+from fedward_cli.data.import_text import finding_lines
+from fedward_cli.errors import InputError, visible
+from fedward_imaging.importing.annotations.export import Export
+from fedward_imaging.importing.annotations.run import import_annotations
+from fedward_imaging.importing.report import CannotImportError, Progress, Report
+
+
+def run_annotation_import(export: Export, out: Path | None, progress: Progress) -> tuple[str, bool]:
+    """Import, or without `out` only try it. Return the text to print, and whether all went well."""
+    report = Report()
+    try:
+        import_annotations(export, out, report, progress)
+    except CannotImportError as error:
+        raise InputError("\n".join([str(error), *_findings(report)])) from None
+    tools = " and ".join(sorted(set(export.annotations.values())))
+    lines = [
+        *_findings(report),
+        f"{out or 'An import would give'}: {report.labelled} pictures with masks, from {tools}",
+        f"  labels    {', '.join(f'{value} {name}' for name, value in report.labels.items())}",
+        "The pictures keep their names, metadata and burnt-in text.",
+    ]
+    if out is not None:
+        lines.append(f"Next: fedward data check {quote(str(out))} --html check.html")
+    return "\n".join(map(visible, lines)), not report.problems.places
+
+
+def _findings(report: Report) -> Iterator[str]:
+    yield from finding_lines("left out", report.unused)
+    yield from finding_lines("note", report.notes)
+    yield from finding_lines("problem", report.problems)

@@ -1,0 +1,129 @@
+"""Read COCO's instances: polygons and run lengths. pycocotools, the format's own library, fills them."""
+
+from __future__ import annotations
+
+import re
+import warnings
+from collections import defaultdict
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+from pycocotools import mask as coco_masks
+from pydantic import NonNegativeInt
+
+from fedward_imaging.importing.annotations.shapes import (
+    AnnotationError,
+    Patch,
+    Picture,
+    Record,
+    Shape,
+    Size,
+    checked_points,
+    parse,
+    read_document,
+)
+
+_COMPRESSED_RUNS = re.compile("([P-o]{0,6}[0-O])+")
+"""pycocotools reads beyond the end of any other text."""
+_WRONG_RUNS = "the run lengths of a mask do not add up to its size; export the annotations again"
+
+
+class _Image(Record):
+    id: str
+    file_name: str
+    width: int | None = None
+    height: int | None = None
+
+
+class _Category(Record):
+    id: str
+    name: str
+
+
+class _Runs(Record):
+    size: tuple[int, int]
+    counts: list[NonNegativeInt] | str
+
+
+class _Annotation(Record):
+    image_id: str
+    category_id: str
+    segmentation: list[list[float]] | _Runs | None = None
+
+
+class _File(Record):
+    images: list[_Image]
+    categories: list[_Category]
+    annotations: Sequence[_Annotation] = ()
+
+
+def read_coco(path: Path) -> list[Picture]:
+    """Return the pictures of a file; none if it has no annotations, as that of a challenge's test set."""
+    file = parse(_File, read_document(path))
+    names = {category.id: category.name for category in file.categories}
+    images = {image.id: image for image in file.images}
+    if len(images) < len(file.images) or len(names) < len(file.categories):
+        raise AnnotationError("two images or two categories have the same id; give each its own")
+    shapes = defaultdict(list)
+    for index, annotation in enumerate(file.annotations):
+        if annotation.image_id not in images or annotation.category_id not in names:
+            raise AnnotationError(f"annotations.{index} has an unknown image_id or category_id; correct or remove it")
+        shapes[annotation.image_id].append(Shape(names[annotation.category_id], partial(_draw, annotation)))
+    labels = list(names.values())
+    return [
+        Picture(image.file_name, shapes[image.id], _size(image), labels, subset=path.stem)
+        for image in file.images
+        if file.annotations
+    ]
+
+
+def fill_polygons(polygons: Sequence[ArrayLike], size: Size) -> Patch:
+    """Fill and join polygons. One of fewer than three points has no area."""
+    outlines = [points for polygon in polygons if len(points := checked_points(polygon, size)) > 2]
+    if not outlines:
+        return Patch(np.zeros((0, 0), bool))
+    width, height = size
+    runs = coco_masks.frPyObjects([points.ravel().tolist() for points in outlines], height, width)
+    return Patch(_decode(coco_masks.merge(runs)))
+
+
+def expand_runs(counts: Sequence[int], lines: int, length: int) -> NDArray[np.bool_]:
+    """Return the mask (lines, length) of alternating runs, of which the first is background."""
+    if sum(counts) != lines * length:
+        raise AnnotationError(_WRONG_RUNS)
+    return np.repeat(np.arange(len(counts)) % 2 == 1, counts).reshape(lines, length)
+
+
+def _size(image: _Image) -> Size | None:
+    return (image.width, image.height) if image.width and image.height else None
+
+
+def _draw(annotation: _Annotation, size: Size) -> Patch:
+    segmentation = annotation.segmentation
+    if not segmentation:
+        raise AnnotationError('an object has a box but no "segmentation"; outline it, or remove it')
+    if isinstance(segmentation, list):
+        return fill_polygons(segmentation, size)
+    if segmentation.size != size[::-1]:
+        raise AnnotationError("a mask has another size than its picture; give the picture that it was drawn on")
+    if isinstance(segmentation.counts, list):
+        return Patch(expand_runs(segmentation.counts, *size).T)
+    if not _COMPRESSED_RUNS.fullmatch(segmentation.counts):
+        raise AnnotationError(_WRONG_RUNS)
+    try:
+        pixels = _decode({"size": segmentation.size, "counts": segmentation.counts})
+    except ValueError:
+        raise AnnotationError(_WRONG_RUNS) from None
+    # pycocotools does not notice runs that end early, and leaves the remaining pixels undefined.
+    if coco_masks.encode(np.asfortranarray(pixels, np.uint8))["counts"] != segmentation.counts.encode():
+        raise AnnotationError(_WRONG_RUNS)
+    return Patch(pixels)
+
+
+def _decode(runs: dict[str, Any]) -> NDArray[np.bool_]:
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):  # of NumPy 2, about pycocotools
+        return np.asarray(coco_masks.decode(runs) > 0)

@@ -1,0 +1,77 @@
+"""Paint the shapes of a picture into one label map."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.boxes import Box, bounding_box, intersection, relative, whole
+from fedward_imaging.importing.annotations.shapes import AnnotationError, Patch, Picture, Size
+from fedward_protocol.datasets.labels import label_name
+
+
+class _Area(NamedTuple):
+    layer: int
+    value: int
+    box: Box
+    pixels: NDArray[np.bool_]
+
+
+def paint(picture: Picture, size: Size, values: Mapping[str, int], note: Callable[[str], None]) -> NDArray[Any]:
+    """Return the label map (rows, columns).
+
+    Args:
+        picture: its shapes.
+        size: of its file.
+        values: by `label_name`. Unclassified shapes may have none.
+        note: receives what deserves a look.
+
+    Raises:
+        AnnotationError: the shapes do not belong to a picture of this size, or none of them can be painted.
+    """
+    if picture.size not in (None, size):
+        raise AnnotationError("a picture has another size than its annotations state; give the one that was annotated")
+    areas = _areas(picture, size, values, note)
+    if not areas and (picture.shapes or picture.notes):  # an empty mask would say that there is nothing to find
+        raise AnnotationError("no shape of a picture has a label and covers a pixel; outline its objects, in pixels")
+    if not areas:
+        note("a picture has no shape, so its mask is empty; remove it unless it shows nothing to segment")
+    labels = np.zeros(size[::-1], np.min_scalar_type(max(values.values())))
+    for area in sorted(areas, key=lambda area: (area.layer, -int(area.pixels.sum()))):
+        labels[area.box][area.pixels] = area.value
+    for area in areas:
+        shown = labels[area.box][area.pixels]
+        if not (shown == area.value).any():
+            note("a shape is wholly covered by those of other labels; correct their order in the tool")
+        elif area.value and ((shown != area.value) & (shown != 0)).any():
+            note('labels overlap, and the upper one counts; if one includes another, give it both values in "labels"')
+    return labels
+
+
+def _areas(picture: Picture, size: Size, values: Mapping[str, int], note: Callable[[str], None]) -> list[_Area]:
+    areas = []
+    for shape in picture.shapes:
+        if label_name(shape.label) not in values:
+            note("objects without a class are left out")
+            continue
+        patch = shape.draw(size)
+        if visible := _within(patch, size):
+            areas.append(_Area(shape.layer, values[label_name(shape.label)], *visible))
+        elif picture.size is None and patch.pixels.any():  # nothing else shows that the picture is a crop or shrunk
+            raise AnnotationError("an outline lies outside its picture; give the picture that it was drawn on")
+        else:
+            note("a shape covers no pixel of its picture")
+    return areas
+
+
+def _within(patch: Patch, size: Size) -> tuple[Box, NDArray[np.bool_]] | None:
+    """Return the part of a patch that is drawn and lies in the picture, with its box there."""
+    rows, columns = patch.pixels.shape
+    place = (slice(patch.top, patch.top + rows), slice(patch.left, patch.left + columns))
+    frame = relative(whole(size[::-1]), place)
+    drawn = bounding_box(patch.pixels)
+    box = intersection(drawn, frame) if drawn else None
+    return (relative(box, frame), patch.pixels[box].copy()) if box and patch.pixels[box].any() else None

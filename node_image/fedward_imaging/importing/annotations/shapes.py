@@ -1,0 +1,106 @@
+"""What the reader of each format returns."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+from pydantic import BaseModel, ConfigDict, ValidationError
+
+from fedward_imaging.datasets.json_files import read_json
+from fedward_protocol.reasons import Reason
+
+MOST_BYTES = 512 << 20
+UNCLASSIFIED = ""
+BOXES_FILLED = "rectangles are filled; if they only frame an object, they are no masks"
+
+Size = tuple[int, int]
+"""Width and height."""
+
+
+class AnnotationError(Exception):
+    """A file or a picture cannot be imported; the message has the cause and the remedy."""
+
+
+class Record(BaseModel):
+    """A part of a tool's file. Fields that are not needed are ignored."""
+
+    model_config = ConfigDict(allow_inf_nan=False, coerce_numbers_to_str=True, str_strip_whitespace=True)
+
+
+R = TypeVar("R", bound=Record)
+
+
+class Patch(NamedTuple):
+    """The pixels (rows, columns) of a shape, and the place of the first. They may reach beyond the picture."""
+
+    pixels: NDArray[np.bool_]
+    left: int = 0
+    top: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    """One object.
+
+    Attributes:
+        draw: fills it for a picture of this size, or raises AnnotationError.
+        layer: a higher one covers a lower one. Within a layer, a smaller shape covers a larger one.
+    """
+
+    label: str
+    draw: Callable[[Size], Patch]
+    layer: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Picture:
+    """The annotations of one picture.
+
+    Attributes:
+        name: the picture's path as the file gives it.
+        size: of the picture that was annotated, if the file gives it.
+        labels: those that the file defines, whether or not they are drawn.
+        subset: a name that may be that of the picture's split.
+        embedded: the picture's own file, if the annotations hold it.
+        notes: what deserves a look.
+    """
+
+    name: str
+    shapes: Sequence[Shape]
+    size: Size | None = None
+    labels: Sequence[str] = ()
+    subset: str = ""
+    embedded: bytes | None = None
+    notes: Sequence[str] = ()
+
+
+def read_document(path: Path) -> Any:
+    """Read a tool's JSON file."""
+    return read_json(path, Reason.DATASET_FORMAT_UNKNOWN, MOST_BYTES)
+
+
+def parse(model: type[R], content: Any, place: str = "") -> R:
+    """Validate a part of a file, or raise AnnotationError with the first faulty field."""
+    try:
+        return model.model_validate(content)
+    except ValidationError as error:
+        first = error.errors()[0]
+        steps = [str(step) for step in first["loc"] if isinstance(step, int) or step.isidentifier()]
+        field = ".".join(filter(None, [place, *steps])) or "the file"
+        raise AnnotationError(f"{field} is faulty ({first['msg']}); export the annotations again") from None
+
+
+def checked_points(coordinates: ArrayLike, size: Size) -> NDArray[np.float64]:
+    """Return an outline as (N, 2), or raise AnnotationError if it cannot be one of this picture."""
+    flat = np.asarray(coordinates, np.float64).ravel()
+    if not flat.size or flat.size % 2:
+        raise AnnotationError("an outline does not consist of pairs of x and y; export the annotations again")
+    points = flat.reshape(-1, 2)
+    if not ((points >= -max(size)) & (points <= 2 * max(size))).all():
+        raise AnnotationError("an outline reaches far beyond its picture; give the picture that it was drawn on")
+    return points

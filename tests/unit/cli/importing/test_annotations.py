@@ -1,0 +1,222 @@
+"""`fedward data import` reads COCO, LabelMe, CVAT and QuPath."""
+
+import base64
+import io
+import json
+import shutil
+
+import numpy as np
+import pytest
+from PIL import Image
+from pycocotools import mask as coco_masks
+from skimage.measure import points_in_poly
+from tests.unit.imaging.datasets.sites import masks_of, noise, write
+from typer.testing import CliRunner
+
+from fedward_cli.main import app
+from fedward_imaging.datasets.dataset import find_cases
+from fedward_imaging.survey import survey
+
+pytestmark = pytest.mark.filterwarnings("ignore:__array__ implementation:DeprecationWarning")
+
+HEIGHT, WIDTH = 24, 32
+NAMES = ("a1", "b2", "c3")
+
+
+def data(*arguments):
+    result = CliRunner().invoke(app, ["data", *map(str, arguments)])
+    return result.exit_code, " ".join(f"{result.output} {result.exception or ''}".split())
+
+
+def corners(left, top, right, bottom):
+    return [[left, top], [right, top], [right, bottom], [left, bottom]]
+
+
+def block(left, top, right, bottom):
+    mask = np.zeros((HEIGHT, WIDTH), bool)
+    mask[top:bottom, left:right] = True
+    return mask
+
+
+def as_png(values):
+    stream = io.BytesIO()
+    Image.fromarray(values).save(stream, "PNG")
+    return base64.b64encode(stream.getvalue()).decode()
+
+
+def coco(root, segmentations, names=NAMES, file="instances_default.json"):
+    """Give each picture the same objects, by label."""
+    for name in names:
+        write(root / f"images/{name}.png")
+    document = {
+        "images": [{"id": name, "file_name": f"{name}.png", "width": WIDTH, "height": HEIGHT} for name in names],
+        "categories": [{"id": number, "name": label} for number, label in enumerate(segmentations)],
+        "annotations": [
+            {"image_id": name, "category_id": number, "segmentation": segmentation}
+            for name in names
+            for number, segmentation in enumerate(segmentations.values())
+        ],
+    }
+    (root / "annotations").mkdir(exist_ok=True)
+    (root / "annotations" / file).write_text(json.dumps(document))
+
+
+def labelme(root, shapes, **fields):
+    for name in NAMES:
+        write(root / f"{name}.png")
+        document = {"shapes": shapes, "imagePath": f"..\\elsewhere\\{name}.png"} | fields
+        (root / f"{name}.json").write_text(json.dumps(document))
+
+
+def cvat(root, shapes):
+    for name in NAMES:
+        write(root / f"images/{name}.jpg")
+    images = "".join(f'<image name="{name}.jpg" width="{WIDTH}" height="{HEIGHT}">{shapes}</image>' for name in NAMES)
+    (root / "annotations.xml").write_text(f"<annotations><version>1.1</version>{images}</annotations>")
+
+
+def qupath(root, features):
+    for name in NAMES:
+        write(root / f"{name}.tif")
+        (root / f"{name}.geojson").write_text(json.dumps({"type": "FeatureCollection", "features": features}))
+
+
+def feature(label, coordinates, kind="Polygon", **geometry):
+    properties = {"classification": {"name": label}} if label else {}
+    geometry |= {"type": kind, "coordinates": coordinates}
+    return {"type": "Feature", "geometry": geometry, "properties": properties}
+
+
+def imported(tmp_path):
+    """Import in/ to out/, and return the first case's masks as training reads them."""
+    code, text = data("import", tmp_path / "in", tmp_path / "out")
+    assert code == 0, text
+    return {label: mask[..., 0].T for label, mask in masks_of(tmp_path / "out").items()}
+
+
+CELL = (2, 3, 20, 15)
+NUCLEUS = (5, 6, 9, 8)
+POLYGON = [np.ravel(corners(*CELL)).tolist()]
+# By columns: five of 24 pixels and six more lie before the first of four runs.
+RUNS = {"size": [HEIGHT, WIDTH], "counts": [126, 2, 22, 2, 22, 2, 22, 2, 568]}
+CELLS = {
+    "COCO": (coco, {"nucleus": RUNS, "cell": POLYGON}),
+    "LabelMe": (
+        labelme,
+        [
+            {"label": "cell", "points": corners(2, 3, 19, 14)},  # LabelMe includes the outline
+            {"label": "nucleus", "points": [[8, 7], [5, 6]], "shape_type": "rectangle"},
+        ],
+    ),
+    "CVAT": (
+        cvat,
+        (
+            '<mask label="nucleus" rle="1, 4, 1, 4" left="4" top="6" width="5" height="2" z_order="1"/>'
+            '<polygon label="cell" points="2,3;20,3;20,15;2,15"/>'
+        ),
+    ),
+    "QuPath": (qupath, [feature("nucleus", [corners(*NUCLEUS)]), feature("cell", [corners(*CELL)])]),
+}
+
+
+@pytest.mark.parametrize("tool", CELLS)
+def test_the_check_names_the_import_and_each_tool_gives_the_same_masks(tmp_path, tool):
+    export, shapes = CELLS[tool]
+    export(tmp_path / "in", shapes)
+    code, text = data("check", tmp_path / "in")
+    assert (code, tool in text, "fedward data import" in text) == (1, True, True)
+    np.testing.assert_equal(imported(tmp_path), {"cell": block(*CELL) & ~block(*NUCLEUS), "nucleus": block(*NUCLEUS)})
+    assert survey(tmp_path / "out").inspection.complete == 3
+
+
+@pytest.mark.parametrize("lowest", [-5, 8])
+@pytest.mark.parametrize("is_compressed", [False, True])
+def test_coco_is_filled_as_its_own_library_does(tmp_path, lowest, is_compressed):
+    polygons = np.random.default_rng(0).uniform(lowest, 36, (2, 12)).tolist()
+    runs = coco_masks.merge(coco_masks.frPyObjects(polygons, HEIGHT, WIDTH))
+    coco(tmp_path / "in", {"cell": runs | {"counts": runs["counts"].decode()} if is_compressed else polygons})
+    assert np.array_equal(imported(tmp_path)["cell"], coco_masks.decode(runs))
+
+
+def test_qupath_keeps_holes_and_islands_and_leaves_out_frames(tmp_path):
+    outer = [[-2.2, 1.3], [30.4, 2.1], [27.7, 25.9], [3.1, 20.2]]
+    tumour = feature("Tumor", [[outer, corners(8, 6, 20, 16)], [corners(10, 8, 13, 10)]], "MultiPolygon")
+    frames = [feature(label, [corners(0, 0, WIDTH, HEIGHT)]) for label in (None, "Region*")]
+    qupath(tmp_path / "in", [tumour, *frames])
+    inside = points_in_poly(np.indices((WIDTH, HEIGHT)).T.reshape(-1, 2) + 0.5, outer).reshape(HEIGHT, WIDTH)
+    np.testing.assert_equal(imported(tmp_path), {"Tumor": inside & ~block(8, 6, 20, 16) | block(10, 8, 13, 10)})
+
+
+def test_cvat_turns_shapes_clockwise(tmp_path):
+    cvat(tmp_path / "in", '<ellipse label="cell" cx="16" cy="12" rx="12" ry="4" rotation="45"/>')
+    cell = imported(tmp_path)["cell"]
+    assert (cell[18, 22], cell[6, 22], cell.sum()) == (True, False, pytest.approx(np.pi * 12 * 4, rel=0.05))
+
+
+def test_labelme_may_hold_its_picture_a_mask_and_a_hole(tmp_path):
+    picture = noise("embedded", (HEIGHT, WIDTH))
+    cell = {
+        "label": "cell",
+        "shape_type": "mask",
+        "points": [[2, 3], [19, 14]],
+        "mask": as_png(np.ones((12, 18), "u1")),
+    }
+    hole = {"label": "_background_", "points": corners(5, 6, 8, 7)}
+    labelme(tmp_path / "in", [cell, hole], imageData=as_png(picture), imagePath="c3.png")
+    np.testing.assert_equal(imported(tmp_path), {"cell": block(*CELL) & ~block(*NUCLEUS)})
+    assert np.array_equal(Image.open(tmp_path / "out/images/a1.png"), picture)
+
+
+def test_the_split_and_the_opt_outs_of_an_export_are_kept(tmp_path):
+    coco(tmp_path / "in", {"cell": POLYGON}, NAMES, "instances_train2024.json")
+    coco(tmp_path / "in", {"cell": POLYGON}, ["d4"], "instances_val2024.json")
+    (tmp_path / "in/opt-outs.txt").write_text("b2\n")
+    imported(tmp_path)
+    sides = {case.files[0].stem: side for case, side in survey(tmp_path / "out").sides}
+    assert sides == {"a1": "training", "c3": "training", "d4": "validation"}
+
+
+@pytest.mark.parametrize(
+    ("export", "shapes", "cause"),
+    [
+        (coco, {"cell": []}, "has a box"),
+        (coco, {"cell": RUNS | {"counts": [126, 2]}}, "do not add up"),
+        (coco, {"cell": RUNS | {"counts": "52"}}, "do not add up"),
+        (coco, {"cell": [[0, 0, 1e12, 0, 5, 5]]}, "far beyond"),
+        (coco, {"cell": [[0.1, 0.1, 0.4, 0.1, 0.2, 0.3]]}, "in pixels"),
+        (labelme, [{"label": "cell", "points": [[1, "x"]]}], "shapes.0.points"),
+        (cvat, "<polygon", "invalid XML"),
+        (cvat, '<polyline label="cell" points="1,1;5,5"/>', "no area"),
+        (qupath, [feature("cell", [corners(40, 0, 50, 9)])], "outside its picture"),
+        (qupath, [feature("cell", [corners(*CELL)], plane={"z": 2})], "later slice"),
+    ],
+)
+def test_annotations_that_give_no_true_mask_are_refused_with_the_cause(tmp_path, export, shapes, cause):
+    export(tmp_path / "in", shapes)
+    code, text = data("import", tmp_path / "in", tmp_path / "out")
+    assert (code != 0, cause in text, list(tmp_path.glob("out/*"))) == (True, True, []), text
+
+
+@pytest.mark.parametrize(
+    ("spoil", "cause"),
+    [
+        (lambda root: (root / "images/a1.png").unlink(), "is missing"),
+        (lambda root: write(root / "images/a1.png", noise("", (12, 16))), "another size"),
+        (lambda root: shutil.copytree(root / "images", root / "x", ignore=lambda *_: ["b2.png", "c3.png"]), "several"),
+        (lambda root: coco(root, {"cell": RUNS}, ["a1"], "second_reader.json"), "annotated twice"),
+    ],
+)
+def test_a_doubtful_picture_is_left_out_and_fails_the_command(tmp_path, spoil, cause):
+    coco(tmp_path / "in", {"cell": POLYGON})
+    spoil(tmp_path / "in")
+    code, text = data("import", tmp_path / "in", tmp_path / "out")
+    assert (code, cause in text) == (1, True)
+    assert [case.name for case in find_cases(tmp_path / "out").cases] == ["b2", "c3"]
+
+
+def test_a_dry_run_writes_nothing_and_an_import_overwrites_nothing(tmp_path):
+    coco(tmp_path / "in", {"cell": POLYGON})
+    assert data("import", tmp_path / "in/annotations/instances_default.json", tmp_path / "out", "--dry-run")[0] == 0
+    imported(tmp_path)
+    assert "not empty" in data("import", tmp_path / "in", tmp_path / "out")[1]
+    assert "unpack" in data("import", shutil.make_archive(tmp_path / "task", "zip", tmp_path / "in"), "--dry-run")[1]
