@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection
 from dataclasses import dataclass, field
+from itertools import product
 
 from fedward_imaging.datasets.cases import Labels, Legend, Notice
 from fedward_imaging.datasets.legend.declared import colour_text, declaration
@@ -21,6 +22,7 @@ FOREGROUND = "foreground"
 
 _ONE_LABEL: Labels = {FOREGROUND: frozenset({1})}
 _WHITE = 255 * GREY
+_PURE_COLOURS = tuple(int.from_bytes(bytes(channels)) for channels in product((0, 255), repeat=3))
 _RECURRING = 0.25
 _FEWEST_RECURRING = 3
 """Specks of one shade in this share and number of the masks are a small label, and no slips."""
@@ -66,7 +68,7 @@ def infer(summaries: Summaries) -> Reading:
 def infer_colours(summaries: Summaries) -> Reading:
     """Return a label for each colour. Its name holds the colour, so that sites with other labels agree on it."""
     masks = [each.in_colour() for each in summaries if each.is_mask]
-    colours = _drawn_shades(masks, _WHITE)
+    colours = _drawn_shades(masks, _PURE_COLOURS)
     if _are_too_many(colours, masks):
         return _joined(len(colours))
     background = next((colour for colour in (0, _WHITE, *colours) if colour in colours), 0)
@@ -85,7 +87,7 @@ def palette_pairs(summaries: Summaries) -> Counter[tuple[int, int]]:
 
 
 def _infer_numbers(masks: Summaries) -> Reading:
-    values = sorted(set(_drawn_shades(masks, 255)) - {0})
+    values = sorted(set(_drawn_shades(masks, (0, 255))) - {0})
     are_pictures = all(each.is_raster for each in masks)
     have_one_value = all(len(each.drawn.intersection(values)) <= 1 for each in masks)
     if are_pictures and have_one_value and set(values) <= {1, *WHITES}:
@@ -106,7 +108,7 @@ def _infer_numbers(masks: Summaries) -> Reading:
     return Reading(labels, notices=(*reading.notices, doubt))
 
 
-def _drawn_shades(masks: Summaries, white: int) -> list[int]:
+def _drawn_shades(masks: Summaries, pure: Collection[int]) -> list[int]:
     """Return the shades that are an area in any mask, or a speck in many; those of most masks first."""
     holders = Counter(shade for each in masks for shade in dict.fromkeys((*each.areas, *each.specks)))
     areas = {shade for each in masks for shade in each.areas}
@@ -115,8 +117,9 @@ def _drawn_shades(masks: Summaries, white: int) -> list[int]:
     shades = [shade for shade, count in holders.most_common() if shade in areas or count >= fewest]
     exact = {shade for each in masks if not each.is_blurred for shade in (*each.areas, *each.specks)}
     blurred = [shade for shade in shades if shade not in exact]
-    pure = [shade for shade in (0, white) if is_near(shade, blurred)]
-    return without_near([*pure, *blurred], kept=[shade for shade in shades if shade in exact])
+    # JPEG turns #ff0000 into #fe0000, which would give the label another name than at a site with PNG.
+    meant = [shade for shade in pure if is_near(shade, blurred)]
+    return without_near([*meant, *blurred], kept=[shade for shade in shades if shade in exact])
 
 
 def _count_up(masks: Summaries) -> bool:

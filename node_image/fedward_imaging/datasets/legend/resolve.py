@@ -7,12 +7,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Legend, Notice, notice_about
+from fedward_imaging.datasets.cases import IGNORE, LISTED_FORMATS, Case, Folder, Legend, Notice, notice_about
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered, read_declared
 from fedward_imaging.datasets.legend.inference import infer, infer_colours, palette_pairs
 from fedward_imaging.datasets.legend.summaries import FEWEST_FILES, Summary, spread, summarise
-from fedward_imaging.datasets.legend.tool_files import COLOUR_LISTS, NAME_LISTS, nearest_files, read_colours, read_names
+from fedward_imaging.datasets.legend.tool_files import (
+    COLOUR_LISTS,
+    IGNORED_VALUE,
+    NAME_LISTS,
+    nearest_files,
+    read_colours,
+    read_names,
+)
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_imaging.io.pictures import may_have_colours
 from fedward_protocol.datasets.labels import label_name
@@ -62,7 +69,10 @@ def _with(case: Case, legend: Legend, background: int = 0) -> Case:
 def _by_name_lists(folder: Folder, masks: Sequence[Path], files: Sequence[Path]) -> Folder | None:
     sources = nearest_files(masks, files, NAME_LISTS)
     lists = {source: read_names(source) for source in dict.fromkeys(sources.values())}
-    summaries = summarise(list(sources), FEWEST_FILES)
+    summaries = summarise([mask for mask, source in sources.items() if lists[source]])
+    # Alone on black, the same value is the white of a mask that was converted after the export.
+    if any({IGNORED_VALUE} < each.drawn for each in summaries.values()):
+        lists = {source: {IGNORED_VALUE: IGNORE} | names if names else names for source, names in lists.items()}
     return _by_lists(folder, sources, lists, are_colours=False) if _fit(summaries, sources, lists) else None
 
 

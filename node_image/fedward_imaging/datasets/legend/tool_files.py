@@ -13,6 +13,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 NAME_LISTS = ("label_names.txt", "class_names.txt")
 """LabelMe's: a name on each line, for the values from 0."""
+IGNORED_VALUE = 255
+"""LabelMe stores the value -1 of __ignore__ as this, and leaves it out of the list."""
 COLOUR_LISTS = ("labelmap.txt",)
 """CVAT's: NAME:RED,GREEN,BLUE:PARTS:ACTIONS on each line."""
 

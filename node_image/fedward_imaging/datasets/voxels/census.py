@@ -20,7 +20,7 @@ _FEW_PAINTED_PIXELS = 256
 """Painting programs leave more stray pixels than annotation tools do."""
 _SOLID = 0.25
 """Share of a shade's pixels that must begin a square of four. Soft edges and noise have hardly any."""
-_MOST_IN_LINES = 0.85
+_MOST_IN_LINES = 0.95
 """If two shades have more of the pixels outside solid areas, these are drawn lines and no soft edges."""
 _MANY_SHADES = 16
 _DOMINANT = 0.2

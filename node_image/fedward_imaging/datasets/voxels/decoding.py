@@ -117,7 +117,9 @@ class Decoder:
         if len(distinct_values(shades) - {0}) > 1:
             census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume))
             drawn = [shade for shade in census.areas if shade and not (census.is_blurred and is_near(shade, [0]))]
-            known = {0, drawn[0] if drawn else max(census.counts)}
+            # Without an area, the label is the brightest shade of a painted mask, or else the commonest number.
+            drawn += [max(census.counts)] if census.is_painted else [shade for shade in census.counts if shade]
+            known = {0, drawn[0]}
             if foreign_shades(census, known):
                 detail = (
                     "the mask of one label has areas of several values; save it with one value on a background of 0"

@@ -131,6 +131,12 @@ def test_named_labels_are_followed_also_in_the_parts_of_a_split(tmp_path, export
     assert warnings_of(source) == {}
 
 
+def test_the_pixels_that_labelme_ignores_are_no_label(tmp_path):
+    site(tmp_path, np.where(ROWS < 5, 255, TRUTH))
+    (tmp_path / "class_names.txt").write_text("_background_\nrim\ncup")
+    assert np.array_equal(painted(tmp_path, "rim", "cup"), TRUTH)
+
+
 def test_numbers_that_differ_between_masks_are_never_read_without_their_names(tmp_path):
     (labelme(tmp_path) / "3/label_names.txt").unlink()
     assert split_of(tmp_path).skipped == 1
