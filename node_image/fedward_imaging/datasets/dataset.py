@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import warnings
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Generic
@@ -52,6 +52,7 @@ __all__ = [
     "Checked",
     "Folder",
     "Labels",
+    "Listed",
     "Scan",
     "Split",
     "T",
@@ -78,6 +79,17 @@ _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
+class Listed(Generic[T]):
+    """A case that a job uses, with its split and what was kept of it."""
+
+    folder: Folder
+    case: Case
+    patient: str
+    split: str
+    kept: T
+
+
+@dataclass(frozen=True, slots=True)
 class Split(Generic[T]):
     """The usable cases of a site, in the order of their names.
 
@@ -87,6 +99,7 @@ class Split(Generic[T]):
         notices: warnings about the data set.
         test: empty without `data.testFraction`.
         names: for "validation" and "test", the name and the patient of each case.
+        listed: the cases of all three splits.
     """
 
     training: list[T]
@@ -96,6 +109,7 @@ class Split(Generic[T]):
     notices: list[Notice] = field(default_factory=list, compare=False)
     test: list[T] = field(default_factory=list)
     names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
+    listed: Sequence[Listed[T]] = field(default=(), compare=False)
 
 
 def load(
@@ -179,7 +193,13 @@ def load_checked(
     if not split.training and not is_external:
         detail = f"{len(found)} cases found, {len(problems)} of them unusable, none left to train on"
         raise RefusedError(Reason.DATASET_EMPTY, detail)
-    return split
+    triples = zip(found, patients, sides, strict=True)
+    listed = [
+        Listed(folder, each.case, patient, side, each.kept)
+        for each, patient, side in triples
+        if side and each.kept is not None
+    ]
+    return replace(split, listed=listed)
 
 
 def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Checked, Folder, T
-from fedward_imaging.datasets.dataset import Split, load_checked
+from fedward_imaging.datasets.dataset import Listed, Split, load_checked
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.voxels.checks import check
@@ -93,6 +93,10 @@ def load_checked_examples(
         patients=split.patients,
         notices=split.notices,
         names=split.names,
+        listed=[
+            Listed(each.folder, each.case, each.patient, each.split, examples([each.kept], [each.patient])[0])
+            for each in split.listed
+        ],
     )
 
 

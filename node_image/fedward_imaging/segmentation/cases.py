@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, cast
 
 import numpy as np
 import torch
@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from fedward_autoconfig.footprint import segmentation_footprint
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
-from fedward_imaging.datasets.dataset import Scan, Split, load_checked, region_codes, undrawn_regions
+from fedward_imaging.datasets.dataset import Listed, Scan, Split, load_checked, region_codes, undrawn_regions
 from fedward_imaging.datasets.discovery.layouts import Folder, find_cases, region_names
 from fedward_imaging.datasets.regions import used_labels
 from fedward_imaging.datasets.voxels.contacts import without_contacts
@@ -76,6 +76,7 @@ def load_cases(
         sum(split.skipped for split in splits),
         test=[item for split in splits for item in split.test],
         names={side: [name for split in splits for name in split.names.get(side, ())] for side in (VALIDATION, TEST)},
+        listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
     )
 
 
