@@ -13,7 +13,7 @@ from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, PROFILES
 
 _COPY = "from the job that trained it, copy"
 _MOST_LEFT_OUT = 0.25
@@ -32,6 +32,7 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     votes = own.pop(LARGEST_COMPONENT_VOTES, None)
     found = read_weights(path)
     found_votes = found.pop(LARGEST_COMPONENT_VOTES, None)
+    profiles = _take_profiles(own, found, is_trained=bool(plan["rounds"]["count"]))
     found = without_wrapper(found, own)
     task = built_in_task(plan["model"].get("task"), has_own_code=not plan["model"].get("network"))
     if task and task.needs_bundle:
@@ -40,7 +41,7 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     if left_out:
         _check_trained(left_out, own, found, plan)
         sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
-    weights = found | {name: own[name] for name in left_out}
+    weights = found | {name: own[name] for name in left_out} | profiles
     # A job that trains votes again, perhaps on other regions. One that only evaluates must score the same model.
     if found_votes is not None and not plan["rounds"]["count"]:
         if votes is not None and votes.shape == found_votes.shape:
@@ -61,6 +62,16 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
 def describe_left_out(names: Sequence[str]) -> str:
     """Return the warning about tensors that were not taken from `model.initial`."""
     return f"model.initial has other numbers of channels in {', '.join(names)}, which start from new values"
+
+
+def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
+    """Remove the profiles from both, and return those to load. A job that trains describes its own patients anew."""
+    profiles = {name: own.pop(name) for name in PROFILES if name in own}
+    for name in PROFILES:
+        earlier = found.pop(name, None)
+        if not is_trained and earlier is not None and name in profiles and earlier.shape == profiles[name].shape:
+            profiles[name] = earlier
+    return profiles
 
 
 def _without_bundling(found: Arrays, own: Arrays) -> Arrays:

@@ -70,6 +70,8 @@ class Capability(Enum):
     # The gateway adds the noise. An older image refuses such a plan, which is safer than exact scores for every image.
     SCORE_NOISE = Requirement((0, 4), Provider.SITE, "noise on its scores")
 
+    PREDICTION_CHECKS = Requirement((0, 5), Provider.BOTH, "checks of predictions", "training.predictionChecks")
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""
         row = self.value

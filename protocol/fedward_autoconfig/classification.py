@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from fedward_autoconfig.channels import GREY, PICTURES, RGB, choose_modalities
 from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.pool import Pool
+from fedward_autoconfig.prediction_checks import choose_prediction_checks
 from fedward_autoconfig.scores import choose_score_noise
 from fedward_autoconfig.targets import choose_classes
 from fedward_protocol.classifier import COLOURS, FIRST_STEP, Architecture, case_features
@@ -69,6 +70,7 @@ def configure_classification(draft: Draft, pool: Pool, memory_gib: float) -> Non
     else:
         _choose_fine_tuning(draft, architecture, samples, pictures, memory_gib)
     choose_score_noise(draft, CLASSIFICATION, max(samples))
+    choose_prediction_checks(draft)
     if draft.get("aggregation.secure"):
         reason = "every site counts with all its cases, also if they become more"
         draft.choose("training.weightCap", max(_LEAST_WEIGHT_CAP, 4 * max(samples)), reason)

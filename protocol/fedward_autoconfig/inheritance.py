@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.channels import are_shared
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.earlier import REASON, as_json, inherit_field, names_brats, outputs
@@ -81,6 +81,8 @@ def inherit(
         _inherit_geometry(draft, plan)
     if draft.only_evaluates:
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
+    if draft.only_evaluates and draft.can_use(Capability.PREDICTION_CHECKS):
+        inherit_field(draft, "training.predictionChecks", plan.training.prediction_checks)
     return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))
 
 

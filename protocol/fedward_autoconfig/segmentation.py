@@ -11,6 +11,7 @@ from fedward_autoconfig.earlier import EarlierModel, inherit_field, names_brats
 from fedward_autoconfig.geometry import choose_geometry, follow_picture_size
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.postprocessing import choose_postprocessing
+from fedward_autoconfig.prediction_checks import choose_prediction_checks
 from fedward_autoconfig.regions import choose_regions, declares_labels
 from fedward_autoconfig.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.schedule import choose_schedule
@@ -40,6 +41,7 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)
+    choose_prediction_checks(draft)
 
 
 def segmentation_conflicts(job: Settings) -> Iterator[tuple[str, str]]:

@@ -23,7 +23,7 @@ from numpy.typing import NDArray
 
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, Layout, TensorFile, Values, blocks
+from fedward_protocol.tensors import PROFILES, STATISTICS, Layout, TensorFile, Values, blocks
 
 Words = NDArray[np.uint32]
 
@@ -124,7 +124,8 @@ def exponents(model: TensorFile, plan: Plan | None = None) -> list[int]:
     if private and private.shared_noise:
         return [SHARED_NOISE_EXPONENT] * len(layout.specs)
     # A new network's statistics are zeros and ones, whatever its data are like.
-    largest = {spec.name: 128.0 if spec.name.endswith(STATISTICS) else 0.125 for spec in layout.specs}
+    unbounded = {spec.name for spec in layout.specs if spec.name.endswith(STATISTICS) and spec.name not in PROFILES}
+    largest = {spec.name: 128.0 if spec.name in unbounded else 0.125 for spec in layout.specs}
     for name, start, stop in blocks(layout):
         values = model.read(name, start, stop)
         largest[name] = max(largest[name], float(values.max()), -float(values.min()))

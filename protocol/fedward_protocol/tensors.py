@@ -40,8 +40,12 @@ LARGEST_COMPONENT_VOTES = "largest_component_votes"
 """The tensor of the built-in task that has the sites' votes on `training.largestComponent`."""
 LEAST_MAJORITY = 1e-3
 """Averaged votes count as in favour above this. A tie leaves the rounding errors of encodings and masks."""
-STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES)
-"""Buffers of torch's normalisation layers, and votes. They are averaged only: a step could make a variance negative."""
+SCAN_PROFILE = "scan_profile"
+VALIDATION_PROFILE = "validation_profile"
+PROFILES = (SCAN_PROFILE, VALIDATION_PROFILE)
+"""The tensors of `training.predictionChecks`, which describe the training scans and the validation cases."""
+STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES, *PROFILES)
+"""Normalisation layers' buffers, votes and profiles. They are averaged only: a step could make a variance negative."""
 
 Values = NDArray[np.float32]
 Dtype = Literal["F32", "F16"]

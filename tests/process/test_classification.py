@@ -120,6 +120,17 @@ def test_the_backbone_never_travels_and_no_features_stay_behind(study):
     assert not list(study.out.rglob("features.db"))
 
 
+def test_only_a_picture_of_another_kind_gets_a_note(study, tmp_path, capsys):
+    stripes = np.indices((48, 64)).sum(axis=0) // 4 % 2 * 255
+    Image.fromarray(stripes.astype(np.uint8)).save(tmp_path / "stripes.png")
+
+    assert predict(study.out, tmp_path / "stripes.png", "--out", tmp_path / "results") == 0
+
+    assert "unlike those that trained" in rows_of(tmp_path / "results/predictions.csv")["stripes"]["note"]
+    assert not any(row["note"] for row in study.rows.values())
+    assert "not calibrated" not in capsys.readouterr().out
+
+
 def test_a_hospitals_copy_predicts_the_same(study, tmp_path):
     printed = fedward(
         "models", "get", "classification", "--from", study.out / "run/gateways/south", "--out", tmp_path / "kept"

@@ -45,7 +45,8 @@ def predict(
     fedward predict run new-scans --out results
 
     A segmentation writes volumes.csv and a label map on each scan's own grid, and for a DICOM series a DICOM-SEG. A
-    classifier writes predictions.csv. Exits with 1 if a scan failed; the others are still written.
+    classifier writes predictions.csv. A result that needs a look gets a note there. Exits with 1 if a scan failed;
+    the others are still written.
     """
     require("node", "fedward predict")
     from fedward_cli.folders.trained_model import open_model

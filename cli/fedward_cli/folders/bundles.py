@@ -14,11 +14,12 @@ from fedward_cli.folders.label_values import read_label_values
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.folders.run import Folder
 from fedward_imaging.classification.head import SOLVER
+from fedward_imaging.doubts.encoder_file import copy_encoder
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol.classifier import architecture_of
 from fedward_protocol.plan import Plan
-from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.pretrained import DINOV2_SMALL, MOBILENET_V3
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.tensors import read_tensors, write_tensors
 
@@ -29,6 +30,7 @@ def write_monai_bundle(folder: Folder, plan: Plan) -> None:
     """Write the bundle of a segmentation, or return a job's own one with its weights."""
     write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
     _link(folder.model, _cleared_weights(folder))
+    _add_scan_encoder(folder, plan)
 
 
 def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str, float]) -> None:
@@ -38,6 +40,7 @@ def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str,
     weights = _cleared_weights(folder)
     if not architecture_of(plan.model).is_frozen:
         _link(folder.model, weights)
+        _add_scan_encoder(folder, plan)
         return
     head = {name: values for name, values in read_tensors(folder.model).items() if not name.startswith(SOLVER)}
     try:
@@ -52,6 +55,18 @@ def write_files(folder: Path, files: Mapping[str, str]) -> None:
     for name, text in files.items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, encoding="utf-8")
+
+
+def _add_scan_encoder(folder: Folder, plan: Plan) -> None:
+    """Add the encoder with which `fedward predict` finds scans of another kind, and its terms."""
+    if not plan.training.prediction_checks:
+        return
+    try:
+        copy_encoder(folder.bundle / WEIGHTS)
+    except RefusedError:  # `fedward predict` then looks for it, and reports how to get it
+        return
+    terms = f"The scan encoder in models/, which affects no prediction, is a part of {MOBILENET_V3.credit()}.\n"
+    write_files(folder.bundle, {"NOTICE": notice(plan).get("NOTICE", "") + terms})
 
 
 def _cleared_weights(folder: Folder) -> Path:

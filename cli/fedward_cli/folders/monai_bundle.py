@@ -15,8 +15,10 @@ from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, PROFILES
 
+_BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
+"""The tensors of a model that belong to no layer, as a list in Python's syntax."""
 _MODULES = {MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
@@ -56,7 +58,8 @@ def load_network():
     config["bundle_root"] = str(FOLDER)
     network = config.get_parsed_content("network_def")
     weights = load_file(FOLDER / "models" / "model.safetensors")
-    weights.pop("{votes}", None)  # they belong to the post-processing
+    for name in {others}:  # they belong to no layer
+        weights.pop(name, None)
     network.load_state_dict(network.state_dict() | weights)
     return network.eval()
 
@@ -104,7 +107,7 @@ def _sources(network: Network) -> dict[str, str]:
 
 
 def _loader(config: str) -> str:
-    return _LOADER.replace("{config}", config).replace("{votes}", LARGEST_COMPONENT_VOTES)
+    return _LOADER.replace("{config}", config).replace("{others}", _BESIDE_THE_NETWORK)
 
 
 def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:
@@ -168,14 +171,15 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
 def _trained(plan: Plan) -> dict[str, str]:
     """Load the weights, and take from them the outputs of which only the largest component is kept."""
     loaded = "$load_file(@bundle_root + '/models/model.safetensors')"
+    trained = f"${{name: each for name, each in @tensors.items() if name not in {_BESIDE_THE_NETWORK}}}"
     if not plan.training.largest_component:
-        return {"trained": loaded}
+        return {"tensors": loaded, "trained": trained} if plan.training.prediction_checks else {"trained": loaded}
     first = 1 if is_softmax(plan) else 0
     outputs = [first + region_names(plan.data).index(region) for region in plan.training.largest_component]
     votes = repr(LARGEST_COMPONENT_VOTES)
     return {
         "tensors": loaded,
-        "trained": f"${{name: each for name, each in @tensors.items() if name != {votes}}}",
+        "trained": trained,
         "single_pieces": f"$[output for output, vote in zip({outputs}, @tensors[{votes}]) if vote > {LEAST_MAJORITY}]",
     }
 

@@ -43,7 +43,7 @@ from fedward_protocol.privacy import shared_noise
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.overall import direction_warning
-from fedward_protocol.tensors import Layout
+from fedward_protocol.tensors import PROFILES, Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]
@@ -240,7 +240,7 @@ def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | No
     else:
         write_monai_bundle(folder, plan)
     whole = folder.model if plan.model.script else folder.bundle / WEIGHTS
-    return sum(prod(spec.shape) for spec in Layout.read(whole).specs)
+    return sum(prod(spec.shape) for spec in Layout.read(whole).specs if spec.name not in PROFILES)
 
 
 def write_ended_job(

@@ -11,6 +11,7 @@ import typer
 from rich.console import Console
 from rich.progress import MofNCompleteColumn, Progress
 
+from fedward_autoconfig.draft import show_names
 from fedward_cli.errors import InputError, printable
 from fedward_cli.folders.trained_model import TrainedModel
 from fedward_cli.prediction.dicom_inputs import DicomCase, find_dicom
@@ -99,7 +100,21 @@ def predict_all(
         typer.echo(f"DICOM-SEG, for research only: {segs} in {out / '*.seg.dcm'}")
     if sets := sum(path.exists() for path in map(output.rtstruct_of, cases) if path):
         typer.echo(f"RT Structure Sets, for research only: {sets} in {out / '*.rtstruct.dcm'}")
+    show_doubts(output.noted, written, predictor.gaps)
     return written == len(cases)
+
+
+def show_doubts(noted: Sequence[str], written: int, gaps: Sequence[str]) -> None:
+    """Print what could not be checked, and then how many results need a look."""
+    if not written:
+        return
+    for gap in gaps:
+        typer.echo(printable(gap))
+    if noted:
+        typer.echo(printable(f"{len(noted)} of {written} results need a look (see their note): {show_names(noted)}"))
+    else:
+        caveat = "not every check was possible" if gaps else "a result without a note can still be wrong"
+        typer.echo(f"0 of {written} results have a note, but {caveat}")
 
 
 def with_progress(cases: Sequence[Case], console: Console, device: str) -> Iterator[Case]:

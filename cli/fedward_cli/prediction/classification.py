@@ -13,7 +13,7 @@ from rich.console import Console
 
 from fedward_cli.errors import InputError, printable
 from fedward_cli.folders.trained_model import TrainedModel
-from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, with_progress
+from fedward_cli.prediction.batch import cause_of, find_inputs, print_line, show_doubts, with_progress
 from fedward_cli.prediction.dicom_inputs import DicomCase
 from fedward_cli.prediction.dicom_results import as_files
 from fedward_cli.prediction.options import Options
@@ -50,6 +50,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
 
     header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]
     written = 0
+    noted = []
     options.out.mkdir(parents=True, exist_ok=True)
     table.unlink(missing_ok=True)  # an interrupted call must not leave the results of another model
     with replacing(table) as file:
@@ -66,7 +67,10 @@ def predict(model: TrainedModel, options: Options) -> bool:
                 print_line(console, f"warning: {first_file(case)}: {warning}")
             file.write(_encoded([case.name, *_cells(prediction), first_file(case), ". ".join(prediction.warnings)]))
             written += 1
+            if prediction.warnings:
+                noted.append(case.name)
     typer.echo(f"classified {written} of {len(cases)} scans, for research only: {table}")
+    show_doubts(noted, written, predictor.gaps)
     return written == len(cases)
 
 

@@ -15,7 +15,7 @@ from fedward_protocol.spreadsheets import csv_text
 if TYPE_CHECKING:
     from fedward_imaging.segmentation.prediction.predictor import Prediction
 
-_COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note")
+_COLUMNS = ("case", "region", "value", "voxels", "volume_ml", "label_voxels", "scan", "note", "confidence")
 _SEG = ".seg.dcm"
 _RTSTRUCT = ".rtstruct.dcm"
 _ENDINGS = (".nii.gz", ".png", _SEG, _RTSTRUCT)
@@ -23,6 +23,9 @@ _ENDINGS = (".nii.gz", ".png", _SEG, _RTSTRUCT)
 
 class Output:
     """The results for some scans; nothing is written before `begin`.
+
+    Attributes:
+        noted: the names of the results that have a note.
 
     Raises:
         InputError: a result would replace a scan, or an earlier result without `overwrite`.
@@ -32,6 +35,7 @@ class Output:
         if folder.exists() and not folder.is_dir():
             raise InputError(f"--out {folder}: is a file; name a folder")
         self.folder = folder
+        self.noted: list[str] = []
         self._has_rtstruct = rtstruct
         self.table = folder / "volumes.csv"
         results = [folder / f"{case.name}{ending}" for case in cases for ending in _ENDINGS]
@@ -74,12 +78,15 @@ class Output:
         for size in prediction.sizes:
             volume = None if size.millilitres is None else float(f"{size.millilitres:.7g}")
             measured = (size.label.region, size.label.value, size.voxels, volume, size.label_voxels)
-            rows.append((case.name, *measured, first_file(case), note))
+            confidence = None if size.confidence is None else round(size.confidence, 4)
+            rows.append((case.name, *measured, first_file(case), note, confidence))
         self._append(rows)
+        if note:
+            self.noted.append(case.name)
 
     def add_failure(self, case: Case, cause: str) -> None:
         """Write a row without numbers, so that the scan is not overlooked in an analysis."""
-        self._append([(case.name, "", "", "", "", "", first_file(case), f"failed: {cause}")])
+        self._append([(case.name, "", "", "", "", "", first_file(case), f"failed: {cause}", "")])
 
     def _append(self, rows: Iterable[Sequence[object]]) -> None:
         with self.table.open("a", encoding="utf-8", errors="backslashreplace", newline="") as file:

@@ -10,6 +10,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.report import data, guarantees
+from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits, unit_notes
 from fedward_cli.report.study import study_section
@@ -55,6 +56,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         result=result,
         board=board,
         subgroups=list(subgroup_sections(result)),
+        prediction_checks=list(prediction_checks(out, result, board)),
         study=study_section(result, board, settings),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
         notes=list(_method_notes(out)),

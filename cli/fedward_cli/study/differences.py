@@ -73,6 +73,7 @@ _SAFER_IF_UNSET = (
     "model.script",
     "training.largestComponent",
     "training.penalties",
+    "training.predictionChecks",
 )
 
 

@@ -10,6 +10,7 @@ from fedward_cli.privacy.wording import summed_sites
 from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
 from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
 from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, SparseVector
+from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy.score_noise import noisy_metrics
 
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
@@ -45,6 +46,8 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         how_often = _up_to(rounds, most_updates(plan))
         vote = ", with a vote on post-processing" if plan.training.largest_component else ""
         what = f"What the model has learnt here (the update){vote}"
+        if sends_profiles(plan):
+            what += "; statistics of your training and validation scans, which stay in the model"
         yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
         error = ", mean training error" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")

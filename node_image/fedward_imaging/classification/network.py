@@ -7,6 +7,7 @@ from collections.abc import Sequence
 import torch
 
 from fedward_imaging.classification.backbone import Backbone
+from fedward_imaging.doubts.buffers import add_profiles
 from fedward_imaging.training.layers import freeze
 from fedward_protocol.classifier import architecture_of, has_volumes, logit_counts, slice_features
 from fedward_protocol.plan import Plan
@@ -45,6 +46,7 @@ class Network(torch.nn.Module):
         self.backbone.requires_grad_(False)
         self.backbone.vit.blocks[-architecture.trained_blocks :].requires_grad_(True)
         self.backbone.vit.norm.requires_grad_(True)
+        add_profiles(self, plan)
         freeze(self, plan.model)
 
     def forward(self, cases: Sequence[torch.Tensor]) -> torch.Tensor:

@@ -39,7 +39,7 @@ def pictures_of(image: NDArray[np.float32], plan: Plan) -> torch.Tensor:
     if most_slices:
         stack = np.moveaxis(image, 1 + architecture_of(plan.model).slice_axis, 1)
         stack = stack[:, :, ::-1, ::-1]  # front or head at the top, as a viewer shows them
-        chosen = _chosen_slices(stack, most_slices[0])
+        chosen = chosen_slices(stack, most_slices[0])
     else:
         stack = np.moveaxis(image, 3, 1)
         chosen = [0]
@@ -69,7 +69,7 @@ def in_colour(pictures: torch.Tensor) -> torch.Tensor:
     return torch.stack(groups, dim=1)
 
 
-def _chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:
+def chosen_slices(stack: NDArray[np.float32], most: int) -> list[int]:
     """Return evenly spaced slices of (channels, slices, A, B), out of those that show anything."""
     shows_anything = (stack.max(axis=(2, 3)) > stack.min(axis=(2, 3))).any(axis=0)
     candidates = np.flatnonzero(shows_anything) if shows_anything.any() else np.arange(stack.shape[1])

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import torch
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.backbone import is_published
+from fedward_imaging.classification.head_check import check_of_head
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
 from fedward_imaging.classification.logistic import Floats, log_probabilities
 from fedward_imaging.classification.network import Network
@@ -19,6 +21,8 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
 from fedward_imaging.datasets.splits.notices import FINDINGS
 from fedward_imaging.datasets.voxels.scans import read_images
+from fedward_imaging.doubts.limits import first_rows
+from fedward_imaging.doubts.scan_check import ScanCheck
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.plausibility import unlike_training
@@ -27,7 +31,7 @@ from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import read_tensors
+from fedward_protocol.tensors import VALIDATION_PROFILE, read_tensors
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +51,9 @@ class Predictor:
         weights: a safetensors file. A linear head takes its backbone from there, or else from the pretrained weights.
         thresholds: by the key of a positive class; without one, the most probable class is predicted.
 
+    Attributes:
+        gaps: the checks that this model lacks, or that are not calibrated.
+
     Raises:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.
     """
@@ -59,23 +66,29 @@ class Predictor:
         self._plan = plan
         self._counts = classifier.logit_counts(plan.data)
         self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
-        self._logits: Callable[[torch.Tensor], Floats]
+        self._features: FrozenFeatures | None = None
+        self._logits: Callable[[Any], Floats]
         tensors = read_tensors(weights)
         if classifier.architecture_of(plan.model).is_frozen:
             expected = head.first_head(classifier.case_features(plan.data, plan.training), sum(self._counts))
             if plan.training.differential_privacy is None:
                 expected[head.SQUARES] = expected[head.MEAN]
+            if plan.training.prediction_checks:
+                expected[VALIDATION_PROFILE] = first_rows(regions=0)
             own = _fitting(tensors, {name: each.shape for name, each in expected.items()})
-            features = FrozenFeatures(
+            self._features = FrozenFeatures(
                 plan, weights if is_published(tensors) else find_weights(DINOV2_SMALL), self.device
             )
-            self._logits = lambda pictures: head.logits_of(features(pictures)[None], own)[0]
+            self._logits = lambda features: head.logits_of(features[None], own)[0]
+            self._check = check_of_head(own, plan)
         else:
             network = Network(plan)
             own = _fitting(tensors, {name: tuple(each.shape) for name, each in network.state_dict().items()})
             network.load_state_dict({name: torch.from_numpy(values) for name, values in own.items()})
             network.to(self.device)
             self._logits = lambda pictures: network_logits(network, pictures)
+            self._check = ScanCheck.of_profiles(own, plan, weights)
+        self.gaps = self._check.gaps
 
     def predict(self, case: Case) -> Prediction:
         """Classify one scan.
@@ -86,7 +99,10 @@ class Predictor:
         scan = read_images(case, wanted_channels(self._plan.data))
         warnings = unlike_training(scan.image, None, self._plan)
         warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
-        logits = self._logits(pictures_of_scan(scan, self._plan))
+        pictures = pictures_of_scan(scan, self._plan)
+        inputs = self._features(pictures) if self._features else pictures
+        warnings += self._check.notes(inputs)
+        logits = self._logits(inputs)
         if not np.isfinite(logits).all():
             raise RefusedError(Reason.NETWORK_INVALID, "the model's output is not finite; train it again")
         probabilities = [np.exp(each[0]) for each in log_probabilities(logits[None], self._counts)]

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import itertools
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import numpy as np
@@ -22,12 +23,13 @@ from fedward_imaging.boxes import BLOCK_VOXELS, Box, halved_until, intersection,
 from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.memory import memory_budget
+from fedward_imaging.segmentation.confidence import LEAST_PROBABILITY, SoftDice
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
-from fedward_imaging.segmentation.specification import is_softmax, output_names, volume_patch
+from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, volume_patch
 from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -53,10 +55,16 @@ class Segmentation:
         values: if `is_exclusive`, (1, X, Y, Z) with 0 for the background and 1 for the first region; otherwise
             (bytes, X, Y, Z) with one bit for each region.
         is_exclusive: whether a voxel lies in one region at most.
+        soft_dice: the sums behind the confidence, by the index of a region.
     """
 
     values: NDArray[Any]
     is_exclusive: bool
+    soft_dice: dict[int, SoftDice] = field(default_factory=lambda: defaultdict(SoftDice), compare=False)
+
+    def confidences(self, regions: Sequence[str]) -> dict[str, float]:
+        """Return the confidence of each of `region_names`, from 0 to 1."""
+        return {region: self.soft_dice[index].confidence for index, region in enumerate(regions)}
 
     def mask(self, region: int) -> NDArray[np.bool_]:
         """Return the voxels (X, Y, Z) of a region, by its index in `region_names`."""
@@ -69,6 +77,7 @@ class Segmentation:
         """Remove the smaller connected components of a region, by its index in `region_names`."""
         mask = self.mask(region)
         dropped = mask & ~largest_component(mask)
+        self.soft_dice[region].remove(int(np.count_nonzero(dropped)))
         if self.is_exclusive:
             self.values[0][dropped] = 0
         else:
@@ -151,6 +160,12 @@ def predict(network: torch.nn.Module, image: torch.Tensor, plan: Plan) -> NDArra
     return np.stack([found.mask(region) for region in range(len(region_names(plan.data)))])
 
 
+def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
+    """Return a prepared image as (slices, channels, A, B): in the plane of a slice network, and otherwise axial."""
+    axis = slice_axis(plan)
+    return image.movedim(-1 if axis is None else 1 + axis, 0)
+
+
 def _windows(shape: Sequence[int], patch: Sequence[int]) -> Iterable[Box]:
     """Return the sliding windows; along an axis that is shorter than the patch, one that is centred on it."""
     sides = []
@@ -210,14 +225,20 @@ def _decide(logits: torch.Tensor, source: Box, block: Box, origin: Origin, resul
         raise RefusedError(Reason.TRAINING_FAILED, detail)
     probabilities = logits.softmax(dim=0) if result.is_exclusive else logits.sigmoid()
     # Interpolation raises no maximum, and the likeliest of n classes has 1 / n or more: most need no resampling.
-    least = 0.99 / len(logits) if result.is_exclusive else 0.5
+    least = min(0.99 / len(logits), LEAST_PROBABILITY) if result.is_exclusive else LEAST_PROBABILITY
     candidates = (probabilities.amax(dim=(1, 2, 3)) > least).nonzero()[:, 0]
     if not len(candidates):
         return
     resampled = resample(probabilities[candidates], source, block, origin.to_prepared)
     if result.is_exclusive:
-        result.values[0][block] = candidates[resampled.max(dim=0).indices].cpu().numpy()
+        likeliest = candidates[resampled.max(dim=0).indices]
+        result.values[0][block] = likeliest.cpu().numpy()
+        for output, values in zip(candidates.tolist(), resampled, strict=True):
+            if output > 0:
+                result.soft_dice[output - 1].add(values, likeliest == output)
         return
-    for region, is_inside in zip(candidates.tolist(), (resampled > 0.5).cpu().numpy(), strict=True):
+    for region, values in zip(candidates.tolist(), resampled, strict=True):
+        is_inside = values > 0.5
+        result.soft_dice[region].add(values, is_inside)
         byte, bit = divmod(region, 8)
-        result.values[byte][block] |= is_inside.astype(np.uint8) << bit
+        result.values[byte][block] |= is_inside.cpu().numpy().astype(np.uint8) << bit

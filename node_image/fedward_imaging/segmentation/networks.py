@@ -12,6 +12,7 @@ from monai.networks import nets
 
 from fedward.weights import read_weights
 from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.doubts.buffers import add_profiles
 from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
 from fedward_imaging.segmentation.resnet_unet import ResNetUNet
 from fedward_imaging.segmentation.slice_network import SliceNetwork
@@ -69,6 +70,7 @@ def build_network(plan: Plan) -> torch.nn.Module:
         raise RefusedError(Reason.NETWORK_INVALID, f"model.network.args of {network.name}: {error}") from error
     if regions := plan.training.largest_component:
         built.register_buffer(LARGEST_COMPONENT_VOTES, torch.zeros(len(regions)))
+    add_profiles(built, plan, len(region_names(plan.data)))
     freeze(built, plan.model)
     if plan.training.differential_privacy:
         check_layers(built, plan.model)

@@ -14,14 +14,18 @@ from numpy.typing import NDArray
 import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.discovery.layouts import region_names
+from fedward_imaging.doubts.buffers import read_profiles
+from fedward_imaging.doubts.limits import Limits
 from fedward_imaging.segmentation.ballot import Ballot
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
+from fedward_imaging.segmentation.confidence import ConfidenceTally
 from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.scores.region_metrics import EXCESS, metric_names
+from fedward_protocol.scores.region_metrics import DOUBTS, EXCESS, metric_names
+from fedward_protocol.tensors import VALIDATION_PROFILE
 
 _TEST_TOLERANCE_MM = 1.0
 
@@ -37,6 +41,18 @@ def evaluate(
     return {name: (total if count else math.nan, count) for name, (total, count) in sums.items()}
 
 
+def limits_of(network: torch.nn.Module, plan: Plan) -> Limits:
+    """Return the limits that a network carries."""
+    return Limits.read(read_profiles(network).get(VALIDATION_PROFILE), region_names(plan.data))
+
+
+def new_tally(network: torch.nn.Module, plan: Plan) -> ConfidenceTally | None:
+    """Return the tally for one evaluation of a network, if its job has `training.predictionChecks`."""
+    if not plan.training.prediction_checks:
+        return None
+    return ConfidenceTally(region_names(plan.data), limits_of(network, plan))
+
+
 def score_cases(
     network: torch.nn.Module,
     cases: Sequence[Item],
@@ -46,8 +62,9 @@ def score_cases(
     *,
     is_test: bool = False,
     ballot: Ballot | None = None,
+    tally: ConfidenceTally | None = None,
 ) -> fedward.Scores:
-    """Return the metrics of each case; `names` has its name and its patient. Each case is also added to `ballot`."""
+    """Return the metrics of each case; `names` has its name and its patient. Ballot and tally receive each case."""
     evaluation = plan.evaluation
     if is_test and evaluation.surface_tolerance is None:
         evaluation = evaluation.model_copy(update={"surface_tolerance": _TEST_TOLERANCE_MM})
@@ -58,9 +75,11 @@ def score_cases(
             break
         if ballot:
             ballot.patient = patient
+        if tally:
+            tally.patient = patient
         case = item()
         try:
-            rows.append(score_case(network, case, plan, ballot))
+            rows.append(score_case(network, case, plan, ballot, tally))
         except RefusedError as refused:
             if evaluation.noise is None or refused.reason is not Reason.TRAINING_FAILED:
                 raise
@@ -68,9 +87,7 @@ def score_cases(
             _log.warning("a case has no score: %s", refused)
             rows.append({})
         task.progress(len(rows) / len(cases), stage="evaluate")
-    possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
-    if len(possible) + len(EXCESS) <= evaluation.most_metrics:
-        possible += EXCESS
+    possible = _possible_metrics(plan)
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
     if evaluation.metric in possible:
         # A site without the region that selects the model still takes part.
@@ -79,10 +96,23 @@ def score_cases(
     return fedward.Scores(CaseScores([case for case, _ in scored], [patient for _, patient in scored], values))
 
 
+def _possible_metrics(plan: Plan) -> list[str]:
+    evaluation = plan.evaluation
+    possible = metric_names(region_names(plan.data), evaluation.most_metrics, evaluation.surface_tolerance is not None)
+    for further in (EXCESS, DOUBTS):
+        if len(possible) + len(further) <= evaluation.most_metrics:
+            possible += further
+    return possible
+
+
 def score_case(
-    network: torch.nn.Module, case: dict[str, Any], plan: Plan, ballot: Ballot | None = None
+    network: torch.nn.Module,
+    case: dict[str, Any],
+    plan: Plan,
+    ballot: Ballot | None = None,
+    tally: ConfidenceTally | None = None,
 ) -> dict[str, float]:
-    """Return the metrics of a prepared case, and add it to the ballot on post-processing."""
+    """Return the metrics of a prepared case, and add it to the ballot on post-processing and to the tally."""
     found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
     truth = original_parts(case)
     parts = case["parts"].numpy()
@@ -92,7 +122,10 @@ def score_case(
             ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
     postprocess(found, network, plan)
     excess = Excess()
-    return score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess) | excess.shares()
+    scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess) | excess.shares()
+    if tally:
+        scores |= tally.add(found.confidences(region_names(plan.data)), scores)
+    return scores
 
 
 def score_segmentation(

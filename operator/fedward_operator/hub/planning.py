@@ -17,6 +17,7 @@ from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
 from fedward_operator.hub.defaults import direction_for, training_of
+from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
@@ -282,6 +283,8 @@ def _noise_conflicts(plan: Plan) -> Iterator[FieldError]:
         yield FieldError(("spec", "training", "differentialPrivacy", "sharedNoise"), text)
     for text in score_noise.conflicts(plan):
         yield FieldError(("spec", "evaluation", "noise"), text)
+    for text in prediction_checks.conflicts(plan):
+        yield FieldError(("spec", "training", "predictionChecks"), text)
 
 
 def _model(spec: FederatedJobSpec, code: Mapping[str, str], weights: str | None) -> Model:

@@ -31,7 +31,7 @@ from fedward_protocol.encodings.numbers import Bytes, Precision
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Encoding
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, blocks
+from fedward_protocol.tensors import PROFILES, STATISTICS, BlockSource, Layout, Values, blocks
 
 MAGIC = b"FEDWARD1"
 """As the length of a safetensors header it would be impossible."""
@@ -66,6 +66,8 @@ def _grid(model: Layout) -> _Grid:
 def precision_of(encoding: Encoding, name: str = "") -> Precision:
     """Return the precision in which an encoding stores a tensor."""
     if encoding in ("bf16", "int8") and name.endswith(STATISTICS):  # rounding could make a variance negative
+        return Precision.FP32
+    if name in PROFILES:  # a covariance is a small difference of their values
         return Precision.FP32
     return _PRECISIONS.get(encoding, Precision.FP32)
 

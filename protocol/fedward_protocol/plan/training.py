@@ -286,6 +286,17 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    prediction_checks: (
+        Annotated[
+            bool,
+            Field(
+                description="Whether updates and model carry statistics of the sites' scans, with which "
+                "`fedward predict` points out doubtful results and scans of another kind",
+            ),
+            AppliesTo(SEGMENTATION, CLASSIFICATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     penalties: (
         Annotated[
             tuple[Annotated[float, Field(gt=0, le=1000)], ...],

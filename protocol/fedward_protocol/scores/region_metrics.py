@@ -22,6 +22,15 @@ MOST_VOLUME_RATIO = 2
 MOST_PIECES_RATIO = 3
 SPARE_PIECES = 5
 
+WAS_POOR = "was_poor"
+"""It is 1 if a case's mean Dice is below `POOR_DICE`, and otherwise 0."""
+WAS_DOUBTED = "was_doubted"
+"""It is 1 if `fedward predict` would give the case a note because of its confidence."""
+WAS_POOR_AND_DOUBTED = "was_poor_and_doubted"
+DOUBTS = (WAS_POOR, WAS_DOUBTED, WAS_POOR_AND_DOUBTED)
+AUXILIARY = (*EXCESS, *DOUBTS)
+"""The metrics from which the report makes sentences instead of tables."""
+
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
     """Return the metrics that a case can have, in a job that allows `most`."""
@@ -64,7 +73,7 @@ def revealing_metrics(
             # The mean over all regions minus the other regions would be the hidden ones.
             others = sorted(regions - hidden - {keep}, key=lambda name: (counts[name], name))
             found.add(others[0] if others else measure)
-    if any(name in EXCESS or name.startswith("dice_") for name in (*withheld, *without_count)):
+    if any(name in AUXILIARY or name.startswith("dice_") for name in (*withheld, *without_count)):
         # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
-        found |= counts.keys() & EXCESS
+        found |= counts.keys() & AUXILIARY
     return found

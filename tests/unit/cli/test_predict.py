@@ -2,6 +2,7 @@
 
 import inspect
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -125,13 +126,16 @@ def test_scans_unlike_the_training_data_get_a_warning(run, tmp_path, capsys):
     folders.save(tmp_path / "scans/raw.nii.gz", image + 1024, models.AFFINE)
     folders.save(tmp_path / "scans/fine.nii.gz", image, np.diag([0.2, 0.2, 0.2, 1]))
     folders.save(tmp_path / "scans/holes.nii.gz", np.where(image == 0, np.nan, image), models.AFFINE)
+    folders.save(tmp_path / "scans/lost.nii.gz", image, np.eye(4))
     assert predict(run, "scans", "--out=out", "--label=spleen=1") == 0
     notes = {row["case"]: row["note"] for row in table(tmp_path / "out")}
-    assert notes["a"] == ""
+    assert re.fullmatch(r"the confidence of spleen is [^;]*; check its outline", notes["a"]), "it is untrained"
+    assert "no geometry" in notes["lost"]
     assert "NaN" in notes["holes"]
     assert "Hounsfield" in notes["raw"]
     assert "trained at 2 × 2 × 2 mm" in notes["fine"]
-    assert notes["raw"] in capsys.readouterr().err
+    printed = capsys.readouterr().err
+    assert all(f"raw.nii.gz: {warning}" in printed for warning in notes["raw"].split(". "))
 
 
 def test_every_file_among_the_inputs_is_accounted_for(run, tmp_path, capsys):
@@ -154,6 +158,15 @@ def test_a_scan_that_is_only_named_like_a_mask_gets_a_result(run, tmp_path):
         folders.save(tmp_path / f"scans/{name}.nii.gz", content, models.AFFINE)
     assert predict(run, "scans", "--out=out") == 0
     assert {row["case"] for row in table(tmp_path / "out")} == {"a", "with_mask", "before_segmentation"}
+
+
+def test_a_model_without_profiles_gives_a_confidence_and_states_what_it_cannot_check(tmp_path, capsys):
+    run = untrained(models.organ_plan(values=models.VALUES), tmp_path)
+    folders.save(tmp_path / "scans/a.nii.gz", models.draw()[0], np.eye(4))
+    assert predict(run, "scans", "--out=out") == 0
+    assert all(0 < float(row["confidence"]) < 1 for row in table(tmp_path / "out"))
+    *_, kind, limit, geometry, _ = (line.partition(":")[0] for line in capsys.readouterr().out.splitlines())
+    assert (kind, limit, geometry) == ("not checked", "not calibrated", "not known")
 
 
 def test_a_time_series_is_refused_with_a_remedy_that_needs_no_other_model(run, tmp_path):

@@ -11,13 +11,19 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedward_autoconfig.draft import show_names
 from fedward_imaging.datasets.discovery.layouts import Case, region_names, wanted_channels
 from fedward_imaging.datasets.discovery.unlabelled import read_images
 from fedward_imaging.datasets.splits.notices import FINDINGS
+from fedward_imaging.doubts.buffers import read_profiles
+from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE
+from fedward_imaging.doubts.scan_check import ScanCheck
 from fedward_imaging.io.grids import Grid
-from fedward_imaging.segmentation.inference import segment
+from fedward_imaging.segmentation.inference import segment_prepared, slices_of
 from fedward_imaging.segmentation.networks import load_network
+from fedward_imaging.segmentation.preparation import prepare
 from fedward_imaging.segmentation.specification import check_settings
+from fedward_imaging.segmentation.validation import limits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.dimensions import unsuitable_kind
@@ -40,12 +46,14 @@ class RegionSize:
         voxels: of the whole region, also where another region covers it.
         millilitres: their volume; None in a 2D image.
         label_voxels: voxels with the region's value in the label map.
+        confidence: from 0 to 1; 0 if the region is empty.
     """
 
     label: LabelValue
     voxels: int
     millilitres: float | None
     label_voxels: int
+    confidence: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +79,9 @@ class Predictor:
         weights: a safetensors file.
         label_values: the regions to write, in painting order.
 
+    Attributes:
+        gaps: the checks that this model lacks, or that are not calibrated, and what the scans so far have lacked.
+
     Raises:
         RefusedError: the network cannot be built, or the weights are not its own.
     """
@@ -83,6 +94,14 @@ class Predictor:
         self._network = load_network(plan, weights).to(self.device)
         regions = region_names(plan.data)
         self._painted = [(regions.index(label.region), label) for label in label_values]
+        self._limits = limits_of(self._network, plan)
+        self._check = ScanCheck.of_profiles(read_profiles(self._network), plan, weights)
+        self.gaps = self._check.gaps
+        if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
+            self.gaps += (
+                f"not calibrated: the confidence of {show_names(others)}, which gets a note only below "
+                f"{DEFAULT_CONFIDENCE}; also look at the results with the lowest confidence",
+            )
 
     def predict(self, case: Case, adjust: Callable[[NDArray[Any]], NDArray[Any]] | None = None) -> Prediction:
         """Segment one scan. `adjust` may move or clear the result's voxels, on the file's axes, before they count.
@@ -97,8 +116,13 @@ class Predictor:
         self._check_size(scan.image.shape[1:], spacing)
         warnings = unlike_training(scan.image, spacing, self._plan)
         warnings += [FINDINGS[code][0] for code in sorted(scan.findings)]
+        if scan.image.shape[3] > 1 and not scan.grid.has_position:
+            warnings += self._without_geometry(spacing)
 
-        segmentation = segment(self._network, scan.image, scan.affine, self._plan)
+        prepared = prepare(scan.image, scan.affine, self._plan)
+        warnings += self._check.notes(slices_of(prepared.image, self._plan))
+        segmentation = segment_prepared(self._network, prepared.image, prepared.origin, self._plan)
+        del prepared  # before the label map is allocated
         if adjust:
             for layer in segmentation.values:
                 layer[...] = scan.grid.to_ras(adjust(scan.grid.from_ras(layer)))
@@ -106,19 +130,36 @@ class Predictor:
 
         voxel_ml = abs(float(np.linalg.det(scan.affine[:3, :3]))) / 1000
         sizes = []
+        confidences = {}
         for index, label in self._painted:
             voxels = int(np.count_nonzero(segmentation.mask(index)))
             label_voxels = int(np.count_nonzero(labels == label.value))
-            sizes.append(RegionSize(label, voxels, voxels * voxel_ml if labels.shape[2] > 1 else None, label_voxels))
+            millilitres = voxels * voxel_ml if labels.shape[2] > 1 else None
+            confidences[label.region] = segmentation.soft_dice[index].confidence if voxels else 0.0
+            sizes.append(RegionSize(label, voxels, millilitres, label_voxels, confidences[label.region]))
         if covered := [size.label.region for size in sizes if self._is_covered(size)]:
             warnings.append(
                 f"other regions cover much of {', '.join(covered)} in the label map; write one alone with --label, "
                 "or, if they exclude each other, train with training.activation: softmax"
             )
-        if not labels.any():
-            warnings.append("the model found nothing; the label map is empty")
+        warnings += self._limits.notes(confidences)
         masks = {label.region: partial(segmentation.mask, index) for index, label in self._painted}
         return Prediction(labels, scan.grid, sizes, warnings, masks)
+
+    def _without_geometry(self, spacing: NDArray[np.float64]) -> list[str]:
+        """Return the note for a volume whose header has no position.
+
+        At the model's own spacing, the training scans may have had none either. A note on every result would then
+        hide the doubtful ones, so the assumption is stated once, in `gaps`.
+        """
+        shown = " × ".join(f"{each:.3g}" for each in spacing)
+        assumption = f"the volumes assume voxels of {shown} mm, and the axes may be wrong"
+        if not np.allclose(spacing, self._plan.training.spacing or spacing):
+            return [f"the header has no geometry, so {assumption}; convert the scan again from its DICOM"]
+        gap = f"not known: the geometry of some scans, whose headers have none; {assumption}"
+        if gap not in self.gaps:
+            self.gaps += (gap,)
+        return []
 
     def _is_covered(self, size: RegionSize) -> bool:
         """Return whether a region vanishes under others, or loses a tenth though the job declares no overlap."""

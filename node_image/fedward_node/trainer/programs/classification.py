@@ -13,12 +13,16 @@ from fedward_imaging.classification import exact_fit, head
 from fedward_imaging.classification.cases import Features, Pictures, classes_in, load_features, load_pictures
 from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.fine_tuning import fine_tune, try_step
+from fedward_imaging.classification.head_check import calibrate_head
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
+from fedward_imaging.datasets.cases import VALIDATION
 from fedward_imaging.datasets.dataset import Split, patients_of
 from fedward_imaging.datasets.examples import Example
+from fedward_imaging.doubts.calibration import Calibration, describable
+from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.pretrained import find_weights
@@ -28,8 +32,10 @@ from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.plan.applicability import misplaced_fields
+from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tensors import VALIDATION_PROFILE
 
 
 def main() -> None:
@@ -53,6 +59,8 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     is_private = plan.training.differential_privacy is not None
     first = head.first_head if is_private else exact_fit.first_tensors
     tensors = first(classifier.case_features(plan.data, plan.training), sum(counts))
+    if plan.training.prediction_checks:
+        tensors[VALIDATION_PROFILE] = first_rows(regions=0)
     if not job.folders:
         fedward.connect(tensors)
     device, threads = prepare_device()
@@ -65,6 +73,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
 
     samples = len({each.patient for each in cases.training}) if is_private else len(cases.training)
     groups = CaseGroups(job, plan)
+    described = describable(cases.listed, VALIDATION, job.min_cases)
     for task in _connect(tensors, cases, samples):
         task.load(tensors)
         if task.tests:
@@ -72,6 +81,8 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
             task.submit_test(groups.add_to(score(cases.test)))
             continue
         metrics = score(cases.validation) if task.evaluates else None
+        if task.trains and task.round > 1 and sends_profiles(plan):  # the first round pools the statistics
+            calibrate_head(tensors, [example.kept for example in described])
         reported = trainer.take_round(tensors, task) if trainer and task.trains else {}
         task.submit(tensors, samples, metrics, **reported)
     store.delete()
@@ -130,6 +141,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
         return score_cases(logits, examples[: len(logits)], plan)
 
     groups = CaseGroups(job, plan)
+    calibration = Calibration(plan, cases.listed, lambda example: example.kept(), job.min_cases)
     for task in _connect(network, cases, len(cases.training)):
         task.load(network)
         if task.tests:
@@ -137,6 +149,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
             continue
         metrics = score(cases.validation, task) if task.evaluates else None
         steps, loss = fine_tune(network, cases.training, plan, task, precision) if task.trains else (0, np.nan)
+        calibration.contribute(network, task)
         if not task.stopped:
             task.submit(network, len(cases.training), metrics, steps=steps, loss=loss)
 

@@ -22,14 +22,15 @@ from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 with without_optional_packages():
+    from fedward_imaging.doubts.calibration import Calibration
     from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, load_cases
     from fedward_imaging.segmentation.examples import write_examples
-    from fedward_imaging.segmentation.inference import predict
+    from fedward_imaging.segmentation.inference import predict, slices_of
     from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network, initialise
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
-    from fedward_imaging.segmentation.validation import compare, evaluate, score_cases
+    from fedward_imaging.segmentation.validation import compare, evaluate, new_tally, score_cases
     from fedward_imaging.training.checkpoint import Checkpoint
     from fedward_imaging.training.layers import repair_variances
 
@@ -76,24 +77,30 @@ def main() -> None:
     federation.test_cases = len(cases.test)
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
     precision = Precision.of(network, plan.training)
+    calibration = Calibration(plan, cases.listed, lambda item: slices_of(item()["image"], plan), job.min_cases)
     for task in federation:
         task.load(network)
         repair_variances(network)
+        tally = new_tally(network, plan)
         if task.tests:
-            scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True)
+            scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
             task.submit_test(groups.add_to(scores))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)
         if task.evaluates and metrics is None:
             ballot = Ballot(plan, len({patient for _, patient in cases.names[VALIDATION]}), job.min_cases)
-            metrics = score_cases(network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot)
+            metrics = score_cases(
+                network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot, tally=tally
+            )
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
-                checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json(), votes=ballot.votes())
+                rows = tally.rows(job.min_cases) if tally else None
+                checkpoint.save(metrics=dict(metrics), scores=metrics.single.to_json(), votes=ballot.votes(), rows=rows)
         if task.trains and not task.stopped:
             train(network, cases.training, plan, task, checkpoint, private, precision)
             _cast_votes(network, plan, checkpoint.state.get("votes"))
+            calibration.contribute(network, task, checkpoint.state.get("rows"))
         if not task.stopped:
             steps = checkpoint.state.get("steps", 0) - checkpoint.state.get("skipped", 0)
             loss = checkpoint.state.get("loss", math.nan) / max(steps, 1)

@@ -1,0 +1,69 @@
+"""What report and model card say about the notes of `fedward predict`: their limits, and how well they work."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_autoconfig.draft import show_names
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Result
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE, Limits, first_rows
+from fedward_protocol.prediction_checks import POOR_DICE
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.scores.region_metrics import DOUBTS
+from fedward_protocol.tensors import VALIDATION_PROFILE, TensorFile
+
+
+def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> Iterator[str]:
+    """Yield the section's sentences; none for a job without `training.predictionChecks`."""
+    limits = _limits(Folder(out), result)
+    if limits is None:
+        return
+    if result.regions:
+        shown = [
+            f"{limits.confidence[region]:.3f} for {result.label_name(region)}"
+            if region in limits.confidence
+            else f"{DEFAULT_CONFIDENCE} for {result.label_name(region)} (not calibrated)"
+            for region in result.regions
+        ]
+        yield f"A prediction gets a note if it is empty, or if its confidence is below {show_names(shown)}."
+        yield from filter(None, map(_found_failures, board))
+    if limits.distance is None:
+        yield "The limit for scans of another kind could not be calibrated, so such a scan may get no note."
+    else:
+        yield "A scan gets a note if it is much further from the training scans than the validation scans are."
+    yield (
+        "For this, the model carries statistics of the sites' scans. "
+        "They can show someone who has a scan that it was used for training."
+    )
+
+
+def _limits(folder: Folder, result: Result) -> Limits | None:
+    empty = first_rows(len(result.regions))
+    try:
+        if not folder.read_plan().training.prediction_checks:
+            return None
+        model = TensorFile(folder.model)
+    except (OSError, InputError, RefusedError):  # a failed job has no model, and only a run's owner can open its plan
+        return None
+    if VALIDATION_PROFILE not in model.layout.offsets:
+        return None
+    return Limits.read(model.read(VALIDATION_PROFILE, 0, empty.size).reshape(empty.shape), result.regions)
+
+
+def _found_failures(split: SplitScores) -> str:
+    scores = [score for metric in DOUBTS if (score := split.get("", metric))]
+    is_of_the_same_sites = all(len({split.get(site, metric) is None for metric in DOUBTS}) == 1 for site in split.sites)
+    if len(scores) < len(DOUBTS) or not is_of_the_same_sites:
+        return f"The sites did not release how well these notes found the poor {split.split} results."
+    poor, doubted, both = (score.value for score in scores)
+    results = f"the {scores[0].cases} {split.split} results" if scores[0].cases else f"the {split.split} results"
+    sentences = [f"Of {results}, {100 * poor:.0f} % had a Dice below {POOR_DICE}."]
+    if poor > 0:
+        sentences.append(f"Of these poor results, {100 * both / poor:.0f} % would get a note.")
+    if poor < 1:
+        sentences.append(f"Of the good results, {100 * max(0, doubted - both) / (1 - poor):.0f} % would get a note.")
+    return " ".join(sentences)

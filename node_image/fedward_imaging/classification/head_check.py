@@ -1,0 +1,44 @@
+"""Find unfamiliar scans with a linear head, which has the mean and the variance of the training features anyway."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+
+import numpy as np
+
+from fedward_imaging.classification import head
+from fedward_imaging.classification.logistic import Floats
+from fedward_imaging.doubts.limits import Limits, distance_row
+from fedward_imaging.doubts.scan_check import ScanCheck
+from fedward_protocol.plan import Plan
+from fedward_protocol.prediction_checks import why_uncalibrated
+from fedward_protocol.tensors import VALIDATION_PROFILE
+
+_DEFAULT_LIMIT = 2.0
+"""The mean distance of the training scans is 1."""
+_UNCALIBRATED = "not calibrated: the limit for scans of another kind, which is twice the training scans' mean distance"
+
+
+def distances(features: Floats, tensors: head.Tensors) -> Floats:
+    """Return the mean square of each case's standardised features."""
+    return np.asarray(np.square(head.inputs_of(features, tensors)[:, :-1]).mean(axis=1))
+
+
+def calibrate_head(tensors: head.Tensors, validation: Sequence[Floats]) -> None:
+    """Replace the received profile by that of a site's validation features. Without any, the site abstains."""
+    tensors[VALIDATION_PROFILE][0] = distance_row(distances(np.stack(validation), tensors)) if validation else 0
+
+
+def check_of_head(tensors: head.Tensors, plan: Plan) -> ScanCheck:
+    """Return the check of a linear head. It takes the features of one scan."""
+    if head.SQUARES not in tensors:
+        return ScanCheck.impossible(why_uncalibrated(plan))
+    # Each case's features have a mean square of 1, and so has any mean of them.
+    is_mean = math.isclose(tensors[head.SQUARES].mean(), 1, abs_tol=1e-4)
+    if not (is_mean and tensors[head.MEAN].any()):
+        return ScanCheck.impossible("the head's statistics are not the means of its training scans, as after a filter")
+    calibrated = Limits.read(tensors.get(VALIDATION_PROFILE)).distance
+    limit = calibrated or _DEFAULT_LIMIT
+    gaps = () if calibrated else (_UNCALIBRATED,)
+    return ScanCheck(lambda features: float(distances(features[None], tensors)[0]) / limit, gaps)

@@ -1,0 +1,94 @@
+"""A site's part in the profiles that a model carries. They leave with its update, and pass the same filters."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from typing import Generic, TypeVar
+
+import numpy as np
+import torch
+from numpy.typing import ArrayLike
+
+import fedward
+from fedward_imaging.datasets.cases import TRAINING, VALIDATION
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.discovery.mask_content import evenly
+from fedward_imaging.doubts.buffers import read_profiles, write_profiles
+from fedward_imaging.doubts.encoder_file import find_encoder
+from fedward_imaging.doubts.features import ScanFeatures
+from fedward_imaging.doubts.limits import distance_row, may_describe
+from fedward_imaging.doubts.pooling import Floats
+from fedward_imaging.doubts.profile import Profile, site_profile
+from fedward_protocol.plan import Plan
+from fedward_protocol.prediction_checks import sends_profiles
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import SCAN_PROFILE, VALIDATION_PROFILE
+
+T = TypeVar("T")
+
+_MOST_CASES = 500
+"""So many cases of a split are described. More would take time, and hardly change the profile."""
+
+_log = logging.getLogger(__name__)
+
+
+def describable(cases: Sequence[Listed[T]], split: str, min_cases: int) -> list[T]:
+    """Return the cases of a split that a profile describes; none if they are of too few patients."""
+    chosen = evenly([each for each in cases if each.split == split], _MOST_CASES)
+    return [each.kept for each in chosen] if may_describe(len({each.patient for each in chosen}), min_cases) else []
+
+
+class Calibration(Generic[T]):
+    """Describes a site's scans once, and puts its profiles into the network of each round.
+
+    Args:
+        plan: the job.
+        cases: those of all splits. Test cases are not used.
+        slices_of: reads a case as `ScanFeatures` takes it.
+        min_cases: of the hospital's policy.
+    """
+
+    def __init__(
+        self, plan: Plan, cases: Sequence[Listed[T]], slices_of: Callable[[T], torch.Tensor], min_cases: int
+    ) -> None:
+        self._slices_of = slices_of
+        self._cases = {split: describable(cases, split, min_cases) for split in (TRAINING, VALIDATION)}
+        self._features: dict[str, list[Floats]] = {split: [] for split in self._cases}
+        self._is_on = sends_profiles(plan)
+        self._describe = _load_encoder() if self._is_on and any(self._cases.values()) else None
+
+    def contribute(self, network: torch.nn.Module, task: fedward.Task, region_rows: ArrayLike | None = None) -> None:
+        """Replace the received profiles by the site's own. Without `region_rows`, those that were received stay."""
+        if not (self._is_on and task.trains):
+            return
+        training = self._features_of(TRAINING, task)
+        validation = self._features_of(VALIDATION, task)
+        if task.stopped:
+            return
+        profiles = read_profiles(network)
+        received = Profile.read(profiles[SCAN_PROFILE])
+        profiles[SCAN_PROFILE][:] = site_profile(np.stack(training)) if training else 0
+        rows = profiles[VALIDATION_PROFILE]
+        rows[0] = distance_row(received.distances(np.stack(validation))) if received and validation else 0
+        if region_rows is not None:
+            rows[1:] = region_rows
+        write_profiles(network, profiles)
+
+    def _features_of(self, split: str, task: fedward.Task) -> list[Floats]:
+        """Describe the cases that earlier tasks have left, until the task is stopped."""
+        features = self._features[split]
+        for case in self._cases[split][len(features) :]:
+            if self._describe is None or task.stopped:
+                break
+            features.append(self._describe(self._slices_of(case)))
+            task.progress(1.0)
+        return features
+
+
+def _load_encoder() -> ScanFeatures | None:
+    try:
+        return ScanFeatures(find_encoder())
+    except RefusedError as refused:
+        _log.warning("the model gets no profile of this site's scans: %s", refused.detail)
+        return None

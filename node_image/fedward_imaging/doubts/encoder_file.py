@@ -1,0 +1,34 @@
+"""The weights of the encoder that describes scans. A bundle has a copy, so that prediction needs no download."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from fedward.weights import read_weights
+from fedward_imaging.training.pretrained import find_weights
+from fedward_protocol.pretrained import MOBILENET_V3
+from fedward_protocol.tensors import write_tensors
+
+_COPY = "scan-encoder.safetensors"
+_USED_TENSORS = ("conv_stem.", "bn1.", *(f"blocks.{stage}." for stage in range(5)))
+
+
+def copy_encoder(model: Path) -> None:
+    """Write the encoder beside a model's weights.
+
+    Raises:
+        RefusedError: the published weights are not available.
+    """
+    published = read_weights(find_weights(MOBILENET_V3))
+    used = {name: values for name, values in published.items() if name.startswith(_USED_TENSORS)}
+    write_tensors(model.with_name(_COPY), used)
+
+
+def find_encoder(model: Path | None = None) -> Path:
+    """Return the copy beside a model's weights or in the bundle beside them, or else the published file.
+
+    Raises:
+        RefusedError: none of them is available.
+    """
+    copies = (model.with_name(_COPY), model.parent / "bundle/models" / _COPY) if model else ()
+    return next(filter(Path.is_file, copies), None) or find_weights(MOBILENET_V3)

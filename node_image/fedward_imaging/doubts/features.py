@@ -1,0 +1,46 @@
+"""Describe what kind of picture a scan is, with a pretrained encoder that never trains.
+
+The job's own network would not do: its features change in every round, and they differ between architectures.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import torch
+from torch.nn import functional
+
+from fedward.weights import read_weights
+from fedward_imaging.classification.pictures import chosen_slices, in_colour
+from fedward_imaging.doubts.pooling import Floats
+from fedward_imaging.segmentation.mobilenet_unet import MobileNetUNet
+
+_SIDE = 96
+"""In pixels. Larger pictures would show more of the texture in which scanners differ."""
+_MOST_SLICES = 8
+_STAGES = 3
+
+
+class ScanFeatures:
+    """Computes the features of scans. It uses the CPU, so that those of all sites agree.
+
+    Args:
+        weights: the result of `find_encoder`.
+    """
+
+    def __init__(self, weights: Path) -> None:
+        with torch.random.fork_rng(devices=[]):  # training must not depend on whether this was built
+            network = MobileNetUNet(spatial_dims=2, in_channels=3, out_channels=1)
+        network.load_encoder({name: torch.from_numpy(values) for name, values in read_weights(weights).items()})
+        self._encoder = network.encoder.eval()
+
+    @torch.inference_mode()
+    def __call__(self, slices: torch.Tensor) -> Floats:
+        """Return the features (`FEATURES`,) of a prepared scan (slices, channels, A, B). Their length is at most 1."""
+        chosen = slices[chosen_slices(slices.transpose(0, 1).numpy(), _MOST_SLICES)].float()
+        small = functional.interpolate(chosen, (_SIDE, _SIDE), mode="bilinear", antialias=True)
+        pictures = in_colour(small).flatten(0, 1)
+        standardised = functional.layer_norm(pictures, pictures.shape[1:])
+        stages = self._encoder(standardised.contiguous(memory_format=torch.channels_last))[-_STAGES:]
+        features = torch.cat([stage.mean(dim=(2, 3)) for stage in stages], dim=1)
+        return functional.normalize(features).mean(dim=0).double().numpy()

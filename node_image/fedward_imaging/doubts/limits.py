@@ -1,0 +1,125 @@
+"""The limits beyond which a prediction gets a note. This module needs no torch, so that the hub can write reports.
+
+A limit lies some standard deviations from the mean of the validation cases, on a logarithmic scale. A quantile could
+not be pooled over sites, and would be the value of one patient.
+
+The tensor `VALIDATION_PROFILE` has one row for the distances from the training scans. Two rows for each region follow:
+one for the confidence of its good results, and one with a vote on whether the model finds it in nearly every scan.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from statistics import NormalDist
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+from fedward_imaging.doubts.pooling import Floats, read_row, row_length, write_row
+from fedward_protocol.datasets.small_groups import is_small_group
+
+DEFAULT_CONFIDENCE = 0.8
+"""The limit of a region that has no calibrated one."""
+ROW_LENGTH = row_length(2)
+
+_FEWEST_PATIENTS = 3
+"""The values of two patients could be computed from their mean and variance."""
+_DISTANCE_DEVIATIONS = 3.5
+"""It leaves room for the scanners of a hospital that did not train."""
+_DISTANCE_SPREAD = (0.2, 0.4)
+"""Bounds of the standard deviation. Few patients can underestimate it, and one odd scan among them inflates it."""
+_FALSE_ALARMS = 0.01
+"""The share of good results that a normal distribution would put below the limit of any region."""
+_LEAST_CONFIDENCE_SPREAD = 0.2
+_CEILING = 1.01
+"""A confidence is subtracted from it, so that the logarithm stays finite."""
+_NEARLY_ALL = 0.9
+_LEAST_VALUE = 1e-3
+_UNIT = 5.0
+"""Logarithms are stored in this unit, which keeps them near or below 1."""
+
+
+def may_describe(patients: int, min_cases: int) -> bool:
+    """Return whether a site may submit a row about so many patients."""
+    return patients >= _FEWEST_PATIENTS and not is_small_group(patients, min_cases)
+
+
+def first_rows(regions: int) -> NDArray[np.float32]:
+    """Return the tensor of a model that has no limits yet."""
+    return np.zeros((1 + 2 * regions, ROW_LENGTH), np.float32)
+
+
+def distance_row(distances: ArrayLike) -> NDArray[np.float32]:
+    """Return a site's row about the distances of its validation scans from the training scans."""
+    return _write_moments(distances)
+
+
+def confidence_row(confidences: ArrayLike) -> NDArray[np.float32]:
+    """Return a site's row about the confidence of its good results in one region."""
+    return _write_moments(np.subtract(_CEILING, confidences))
+
+
+def presence_row(is_found: Sequence[bool]) -> NDArray[np.float32]:
+    """Return a site's vote on whether the model finds a region in nearly all of its validation cases."""
+    return write_row([sum(is_found) >= _NEARLY_ALL * len(is_found), 0])
+
+
+@dataclass(frozen=True, slots=True)
+class Limits:
+    """What a model's validation patients have calibrated.
+
+    Attributes:
+        distance: beyond it, a scan is unlike the training scans; None if it is not calibrated.
+        confidence: below it, a result is doubtful; only of the regions that are calibrated.
+        expected: the regions that the model finds in nearly every scan.
+    """
+
+    distance: float | None = None
+    confidence: Mapping[str, float] = field(default_factory=dict)
+    expected: frozenset[str] = frozenset()
+
+    @classmethod
+    def read(cls, tensor: Floats | None, regions: Sequence[str] = ()) -> Limits:
+        """Return the limits in a model's tensor, if it has one."""
+        if tensor is None:
+            return cls()
+        confidence = {}
+        expected = set()
+        for region, of_confidence, of_presence in zip(regions, tensor[1::2], tensor[2::2], strict=False):
+            deviations = NormalDist().inv_cdf(1 - _FALSE_ALARMS / len(regions))
+            if doubt := _upper_limit(of_confidence, deviations, _LEAST_CONFIDENCE_SPREAD, math.inf):
+                confidence[region] = max(0.0, _CEILING - doubt)
+            votes = read_row(of_presence)
+            if votes is not None and votes[0] >= _NEARLY_ALL:
+                expected.add(region)
+        return cls(_upper_limit(tensor[0], _DISTANCE_DEVIATIONS, *_DISTANCE_SPREAD), confidence, frozenset(expected))
+
+    def notes(self, confidences: Mapping[str, float]) -> list[str]:
+        """Return why a segmentation is doubtful, given the confidence of each region, which is 0 if it is empty."""
+        if not any(confidences.values()):
+            return ["the model found nothing; the label map is empty"]
+        notes = []
+        for region, confidence in confidences.items():
+            limit = self.confidence.get(region, DEFAULT_CONFIDENCE)
+            if 0 < confidence < limit:
+                notes.append(f"the confidence of {region} is {confidence:.3f}, below {limit:.3f}; check its outline")
+            elif confidence == 0 and region in self.expected:
+                notes.append(f"the model found no {region}, unlike in nearly all validation scans; check the scan")
+        return notes
+
+
+def _write_moments(values: ArrayLike) -> NDArray[np.float32]:
+    logarithms = np.log(np.clip(values, _LEAST_VALUE, 1 / _LEAST_VALUE)) / _UNIT
+    return write_row([logarithms.mean(), np.square(logarithms).mean()])
+
+
+def _upper_limit(row: Floats, deviations: float, least_spread: float, most_spread: float) -> float | None:
+    moments = read_row(row)
+    largest = -math.log(_LEAST_VALUE) / _UNIT
+    if moments is None or np.abs(moments).max() > largest**2:  # no values have such moments
+        return None
+    mean, mean_square = moments
+    spread = _UNIT * math.sqrt(max(0.0, mean_square - mean**2))
+    return math.exp(_UNIT * mean + deviations * min(max(spread, least_spread), most_spread))

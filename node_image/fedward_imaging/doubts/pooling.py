@@ -1,0 +1,46 @@
+"""Pool the sites' means in a tensor of the model, which the hub averages like a running mean.
+
+Each row of such a tensor starts with a weight, and has its means times that weight. A site abstains with a row of
+zeros, and the average of the other sites can still be read. Each row ends with checksums. Any weighted mean preserves
+them, but noise, a sparse update or a median does not. A row that has been changed so counts as missing.
+"""
+
+from __future__ import annotations
+
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
+
+Floats: TypeAlias = NDArray[np.floating[Any]]
+
+_WEIGHT = 0.01
+"""It is small, so that the rows add little to the norm of an update."""
+_CHECKSUMS = 3
+_TOLERANCE = 1e-4
+"""Relative to a row's weight. The rounding of single precision and of secure aggregation stays below it."""
+
+
+def row_length(means: int) -> int:
+    """Return the length of a row with so many means."""
+    return 1 + means + _CHECKSUMS
+
+
+def write_row(means: ArrayLike) -> NDArray[np.float32]:
+    """Return a site's row. No mean should be much larger than 1."""
+    values = _WEIGHT * np.append(1.0, means)
+    return np.append(values, _checksums(values)).astype(np.float32)
+
+
+def read_row(row: Floats) -> Floats | None:
+    """Return the pooled means; None if all sites abstained, or if the row is no weighted mean of theirs."""
+    values = row[:-_CHECKSUMS].astype(np.float64)
+    error = np.abs(_checksums(values) - row[-_CHECKSUMS:]).max()
+    weight = values[0]
+    is_intact = weight > _TOLERANCE * _WEIGHT and error < _TOLERANCE * weight
+    return values[1:] / weight if is_intact else None
+
+
+def _checksums(values: Floats) -> Floats:
+    waves = np.sin(np.outer(np.arange(1, _CHECKSUMS + 1), np.arange(1, len(values) + 1)))
+    return np.asarray((waves * values).sum(axis=1) / np.sqrt(len(values)))

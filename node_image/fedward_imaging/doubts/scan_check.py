@@ -1,0 +1,58 @@
+"""Tell whether a new scan is of another kind than those that trained a model."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.doubts.encoder_file import find_encoder
+from fedward_imaging.doubts.features import ScanFeatures
+from fedward_imaging.doubts.limits import Limits
+from fedward_imaging.doubts.pooling import Floats
+from fedward_imaging.doubts.profile import Profile
+from fedward_protocol.plan import Plan
+from fedward_protocol.prediction_checks import why_uncalibrated
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import SCAN_PROFILE, VALIDATION_PROFILE
+
+
+@dataclass(frozen=True, slots=True)
+class ScanCheck:
+    """The check of one model.
+
+    Attributes:
+        ratio: returns a scan's distance from the training scans, divided by its limit; None if it cannot be checked.
+        gaps: what the user must be told, because the check is missing or weaker than usual.
+    """
+
+    ratio: Callable[[Any], float] | None
+    gaps: tuple[str, ...] = ()
+
+    @classmethod
+    def impossible(cls, cause: str) -> ScanCheck:
+        """Return the check that finds nothing, and states why."""
+        return cls(None, (f"not checked: whether the scans are of the kind that trained the model, because {cause}",))
+
+    @classmethod
+    def of_profiles(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
+        """Return the check of a network. It takes a scan as `ScanFeatures` does."""
+        profile = Profile.read(profiles.get(SCAN_PROFILE))
+        limit = Limits.read(profiles.get(VALIDATION_PROFILE)).distance
+        if profile is None or limit is None:
+            return cls.impossible(why_uncalibrated(plan))
+        try:
+            describe = ScanFeatures(find_encoder(weights))
+        except RefusedError as refused:
+            return cls.impossible(refused.detail)
+        return cls(lambda slices: float(profile.distances(describe(slices)[None])[0]) / limit)
+
+    def notes(self, scan: Any) -> list[str]:
+        """Return a note if a scan is unlike the training scans."""
+        if self.ratio is None or (ratio := self.ratio(scan)) <= 1:
+            return []
+        return [
+            f"the scan is unlike those that trained the model (its distance is {ratio:.2f} times the limit); "
+            "check its body part, modality and channels"
+        ]

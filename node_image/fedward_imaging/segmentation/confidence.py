@@ -1,0 +1,97 @@
+"""The soft Dice confidence of a segmentation (arXiv:2402.10665), and its calibration at a site.
+
+It is the Dice of the predicted region with the network's own probabilities, so it needs no label and no second pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import torch
+from torch.nn import functional
+
+from fedward_imaging.doubts.limits import ROW_LENGTH, Limits, confidence_row, may_describe, presence_row
+from fedward_protocol.prediction_checks import POOR_DICE
+from fedward_protocol.scores.region_metrics import WAS_DOUBTED, WAS_POOR, WAS_POOR_AND_DOUBTED
+
+LEAST_PROBABILITY = 0.1
+"""Lower ones count as 0. Their sum over the background would grow with the size of the scan."""
+
+
+@dataclass(slots=True)
+class SoftDice:
+    """The sums behind the confidence of one region.
+
+    Attributes:
+        voxels: the size of the predicted region.
+        inside: the sum of the probabilities in it.
+        total: their sum over the whole scan.
+    """
+
+    voxels: int = 0
+    inside: float = 0.0
+    total: float = 0.0
+
+    def add(self, probabilities: torch.Tensor, is_inside: torch.Tensor) -> None:
+        """Add a block of the scan."""
+        own = probabilities[is_inside]
+        outside = functional.threshold(probabilities, LEAST_PROBABILITY, 0.0).masked_fill_(is_inside, 0.0)
+        self.voxels += len(own)
+        self.inside += float(own.sum())
+        self.total += float(own.sum() + outside.sum())
+
+    def remove(self, voxels: int) -> None:
+        """Take voxels out of the region, as if they had its mean probability. Their own is no longer known."""
+        if self.voxels:
+            self.inside *= 1 - voxels / self.voxels
+            self.voxels -= voxels
+
+    @property
+    def confidence(self) -> float:
+        """A value from 0 to 1, which is 0 exactly if the region is empty."""
+        return min(1.0, 2 * self.inside / (self.voxels + self.total)) if self.voxels else 0.0
+
+
+class ConfidenceTally:
+    """Compares confidence and Dice in one evaluation.
+
+    Args:
+        regions: those of the job.
+        limits: those that the evaluated model carries.
+
+    Attributes:
+        patient: whose cases are added next.
+    """
+
+    def __init__(self, regions: Sequence[str], limits: Limits) -> None:
+        self.patient = ""
+        self._limits = limits
+        self._patients: set[str] = set()
+        self._is_found: dict[str, list[bool]] = {region: [] for region in regions}
+        self._good: dict[str, list[tuple[str, float]]] = {region: [] for region in regions}
+
+    def add(self, confidences: Mapping[str, float], scores: Mapping[str, float]) -> dict[str, float]:
+        """Add a case, and return the metrics that tell whether its result is poor and whether it would get a note."""
+        self._patients.add(self.patient)
+        for region, confidence in confidences.items():
+            self._is_found[region].append(confidence > 0)
+            if confidence > 0 and scores.get(f"dice_{region}", 0.0) >= POOR_DICE:
+                self._good[region].append((self.patient, confidence))
+        if "dice" not in scores:
+            return {}
+        is_poor = scores["dice"] < POOR_DICE
+        is_doubted = bool(self._limits.notes(confidences))
+        found = {WAS_POOR: is_poor, WAS_DOUBTED: is_doubted, WAS_POOR_AND_DOUBTED: is_poor and is_doubted}
+        return {name: float(value) for name, value in found.items()}
+
+    def rows(self, min_cases: int) -> list[list[float]]:
+        """Return the site's two rows for each region. It abstains where they would describe too few patients."""
+        rows = np.zeros((len(self._good), 2, ROW_LENGTH))
+        for pair, (region, good) in zip(rows, self._good.items(), strict=True):
+            if may_describe(len({patient for patient, _ in good}), min_cases):
+                pair[0] = confidence_row([confidence for _, confidence in good])
+            if may_describe(len(self._patients), min_cases):
+                pair[1] = presence_row(self._is_found[region])
+        return [row.tolist() for pair in rows for row in pair]

@@ -1,0 +1,19 @@
+"""Choose whether a model carries the profiles with which `fedward predict` finds doubtful results."""
+
+from __future__ import annotations
+
+from fedward_autoconfig.capabilities import Capability
+from fedward_autoconfig.draft import Draft
+
+_RULES_WITHOUT_A_MEAN = ("Median", "TrimmedMean", "Krum")
+
+
+def choose_prediction_checks(draft: Draft) -> None:
+    """Choose `training.predictionChecks`, unless the job limits what leaves a site or could not pool the profiles."""
+    is_protected = draft.has_noise or draft.filters or draft.get("evaluation.noise") is not None
+    is_fixed = draft.only_evaluates or draft.get("model.trainable") is not None
+    if is_protected or is_fixed or draft.get("aggregation.algorithm") in _RULES_WITHOUT_A_MEAN:
+        return
+    if draft.can_use(Capability.PREDICTION_CHECKS):
+        reason = "the model carries statistics of the sites' scans, so that predict can point out doubtful results"
+        draft.choose("training.predictionChecks", True, reason)

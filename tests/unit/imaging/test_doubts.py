@@ -1,0 +1,102 @@
+"""The profiles that sites pool in a model, and the limits that follow from them."""
+
+import numpy as np
+import pytest
+from scipy.spatial.distance import mahalanobis
+
+from fedward_imaging.doubts.limits import Limits, confidence_row, first_rows, presence_row
+from fedward_imaging.doubts.profile import FEATURES, LENGTH, Profile, site_profile
+
+
+def features(count, seed=0):
+    random = np.random.default_rng(seed)
+    return 0.02 * (random.normal(seed, 1, (count, FEATURES)) + random.normal(size=(count, 1)))
+
+
+def test_averaged_profiles_give_the_distance_from_the_pooled_scans_even_if_a_site_abstains():
+    north, south, new = features(60), features(90, seed=1), features(1, seed=2)
+    averaged = np.average([site_profile(north), site_profile(south), np.zeros(LENGTH)], 0, [60, 90, 500])
+    pooled = np.vstack([north, south])
+    covariance = np.cov(pooled.T, bias=True)
+    shrunk = 0.4 * covariance + np.diag(0.6 * np.diag(covariance) + 1e-5)
+
+    expected = mahalanobis(new[0], pooled.mean(axis=0), np.linalg.inv(shrunk)) ** 2 / FEATURES
+    assert Profile.read(averaged).distances(new) == pytest.approx([expected], rel=1e-4)
+
+
+def test_a_small_site_reveals_no_correlations():
+    own = features(49)
+    assert site_profile(own) == pytest.approx(site_profile(np.sort(own, axis=0)), abs=1e-9)
+
+
+@pytest.mark.parametrize(
+    ("change", "is_usable"),
+    [
+        (lambda row: 0.05 * row, True),
+        (lambda row: 0 * row, False),
+        (lambda row: row * np.nan, False),
+        (lambda row: row + np.random.default_rng(0).normal(0, 1e-5, len(row)), False),
+        (lambda row: row * (np.abs(row) > np.quantile(np.abs(row), 0.9)), False),
+        (lambda row: np.median([row, *(site_profile(features(count, 1)) for count in (55, 400))], axis=0), False),
+    ],
+    ids=["clipped", "empty", "damaged", "noise", "sparse", "median"],
+)
+def test_a_profile_that_is_no_mean_any_more_is_not_used(change, is_usable):
+    assert (Profile.read(change(site_profile(features(60, seed=1)))) is not None) == is_usable
+
+
+@pytest.mark.parametrize("regions", ["a", "abcde"])
+def test_one_good_result_in_a_hundred_gets_a_note_however_many_regions_it_has(regions):
+    validation, new = 1.01 - np.random.default_rng(0).lognormal(-3, 0.4, (2, 5000, len(regions)))
+    rows = first_rows(len(regions))
+    rows[1::2] = [confidence_row(each) for each in validation.T]
+    limits = Limits.read(rows, regions)
+    noted = [bool(limits.notes(dict(zip(regions, each, strict=True)))) for each in new]
+    assert np.mean(noted) == pytest.approx(0.01, abs=0.004)
+
+
+def test_an_empty_region_gets_a_note_only_if_nearly_all_validation_results_have_it():
+    rows = first_rows(2)
+    rows[2::2] = [presence_row([True] * 10), presence_row([True, False] * 5)]
+    limits = Limits.read(rows, ["liver", "tumour"])
+    assert limits.notes({"liver": 0.95, "tumour": 0}) == []
+    assert len(limits.notes({"liver": 0, "tumour": 0.95})) == 1
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(("patients", "min_cases", "leaves"), [(2, 0, False), (3, 0, True), (4, 5, False)])
+def test_no_profile_describes_too_few_patients_however_many_cases_they_have(patients, min_cases, leaves):
+    from fedward_imaging.datasets.dataset import Listed
+    from fedward_imaging.doubts.calibration import describable
+    from fedward_imaging.segmentation.confidence import ConfidenceTally
+
+    cases = [Listed(None, None, str(number % patients), "validation", number) for number in range(20)]
+    tally = ConfidenceTally(["liver"], Limits())
+    for case in cases:
+        tally.patient = case.patient
+        tally.add({"liver": 0.9}, {"dice": 0.9, "dice_liver": 0.9})
+    assert bool(describable(cases, "validation", min_cases)) == leaves
+    assert [any(row) for row in tally.rows(min_cases)] == [leaves, leaves]
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("activation", ["softmax", "sigmoid"])
+@pytest.mark.parametrize("most_logits", [4000, 10**9])
+def test_the_confidence_is_the_dice_of_a_region_with_its_probabilities(activation, most_logits):
+    import torch
+    from tests.unit.cli.trained_models import organ_plan
+
+    from fedward_imaging.boxes import whole
+    from fedward_imaging.segmentation.inference import segment_prepared
+    from fedward_imaging.segmentation.preparation import Origin
+
+    shape = (20, 16, 16)
+    logits = 3 * torch.randn((4 if activation == "softmax" else 3, *shape), generator=torch.manual_seed(0))
+    identity = torch.nn.PReLU(init=1)
+    origin = Origin(shape, (1, 1, 1), whole(shape), np.eye(4))
+    found = segment_prepared(identity, logits, origin, organ_plan(activation=activation), most_logits)
+
+    probabilities = (logits.softmax(dim=0)[1:] if activation == "softmax" else logits.sigmoid()).numpy()
+    for index, confidence in enumerate(found.confidences("abc").values()):
+        own, mask = probabilities[index], found.mask(index)
+        assert confidence == pytest.approx(2 * own[mask].sum() / (own[own > 0.1].sum() + mask.sum()), abs=1e-4)
