@@ -6,6 +6,7 @@ import json
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import compress
 from typing import Any
 
 import numpy as np
@@ -45,6 +46,17 @@ class CaseScores:
     def from_json(cls, text: str | bytes) -> CaseScores:
         """Read the result of `to_json`."""
         return cls(**json.loads(text))
+
+    def only(self, kept: Sequence[bool]) -> CaseScores:
+        """Return the scores of the cases for which `kept` is true."""
+
+        def of_kept(column: Any) -> Any:
+            if isinstance(column, dict):
+                return {name: of_kept(each) for name, each in column.items()}
+            return None if column is None else list(compress(column, kept))
+
+        by_case = vars(self).keys() - {"classes", "thresholds"}
+        return replace(self, **{name: of_kept(getattr(self, name)) for name in by_case})
 
     def histograms(self) -> dict[str, Histogram]:
         """Return a classifier's histogram of each class."""

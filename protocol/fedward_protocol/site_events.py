@@ -15,11 +15,13 @@ from fedward_protocol.wire import federation_pb2 as pb
 _PURPOSE = b"fedward site event 1\n"
 """Signed along with an event, so that it cannot pass as a job token."""
 
-EventName = Literal["approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics"]
+EventName = Literal[
+    "approved", "declined", "withdrawn", "decline_lifted", "rejected", "statistics", "erased", "retention"
+]
 
 
 class SiteEvent(Frozen):
-    """A decision about a job, or a release of statistics. An event that is sent again has the same `id`."""
+    """A decision of the hospital, an erasure, or a release of statistics. If it is sent again, it has the same `id`."""
 
     id: Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
     event: EventName

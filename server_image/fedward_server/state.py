@@ -9,7 +9,7 @@ from enum import StrEnum
 from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
-from fedward_protocol.scores.overall import is_gain, is_kept
+from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.scores import Evaluated, combine, thresholds
@@ -371,6 +371,12 @@ def _take_model(state: JobState, event: events.ModelMade) -> JobState:
     return _start_masking(state)
 
 
+def _select_anew(state: JobState, model: events.Model | None) -> JobState:
+    """Forget the best model so far: scores with and without a site's patients cannot be compared."""
+    unselected = replace(state, best=model, best_score=None, best_parts=None, best_thresholds={})
+    return replace(unselected, scores={}, evaluated_round=None, evaluations_without_gain=0)
+
+
 def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Evaluated]) -> JobState:
     """Publish the sites' metrics of a model, average them over all cases, and keep the best model.
 
@@ -378,6 +384,8 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
     """
     for name, report in reports.items():
         metrics = report.metrics
+        if metrics and (WITHHELD in metrics) != (WITHHELD in state.sites[name].metrics):
+            state = _select_anew(state, model)
         if metrics and model is not None:
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
     scores = combine(list(reports.values()), state.metric_names)

@@ -11,7 +11,7 @@ rules:
   - {apiGroups: [fedward.io], resources: [sitepolicies/status], verbs: [patch]}
   - {apiGroups: [batch], resources: [jobs], verbs: [list, watch, create, patch, delete]}
   - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, patch]}
-  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, watch, create, patch]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, watch, create, patch, delete]}
   - {apiGroups: [""], resources: [configmaps], verbs: [create, patch]}
   - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
   - {apiGroups: [""], resources: [events], verbs: [list, watch, create]}

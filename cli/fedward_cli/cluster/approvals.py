@@ -106,7 +106,7 @@ def read_spec(found: Object) -> SiteJobSpec:
 
 def approve_job(request: Request, run: Kubectl = kubectl) -> None:
     """Approve a SiteJob as it was shown, also one that was declined; if it has changed, the operator asks again."""
-    approval = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={_user(run)}")
+    approval = (f"{APPROVED}={request.details['digest']}", f"{APPROVER}={user_name(run)}")
     _annotate(request.found, (*approval, f"{DECLINER}-", f"{DECLINE_REASON}-"), run)
 
 
@@ -119,7 +119,7 @@ def decline_job(request: Request, reason: str, run: Kubectl = kubectl) -> None:
     namespace = request.found["metadata"]["namespace"]
     if (request.found["metadata"].get("labels") or {}).get(LABEL_SIDE) == "hub":
         raise ClusterError(f"{namespace} is at the hub; only the hospital can decline, in its own namespace")
-    refusal = (f"{DECLINER}={_user(run)}", f"{DECLINE_REASON}={reason}")
+    refusal = (f"{DECLINER}={user_name(run)}", f"{DECLINE_REASON}={reason}")
     _annotate(request.found, (*refusal, f"{APPROVED}-", f"{APPROVER}-"), run)
 
 
@@ -143,7 +143,7 @@ def wait_until_declined(request: Request, run: Kubectl = kubectl) -> None:
     )
 
 
-def _user(run: Kubectl) -> str:
+def user_name(run: Kubectl) -> str:
     return str(json.loads(run(["auth", "whoami", "-o", "json"]))["status"]["userInfo"]["username"])
 
 

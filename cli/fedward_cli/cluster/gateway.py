@@ -23,6 +23,10 @@ _SEND_LOG = (
 """Not a module, so that it works in the gateway of every release."""
 
 
+class OldGatewayError(ClusterError):
+    """The gateway's release does not have a question."""
+
+
 @dataclass(frozen=True, slots=True)
 class Spent:
     """The ε that a data set has spent. After an update without a guarantee, these are None and infinite."""
@@ -72,15 +76,18 @@ def cohort_key(namespace: str | None) -> bytes:
     return base64.b64decode(secret["data"][KEY_FILE])
 
 
-def ask(namespace: str | None, *question: str) -> Any:
-    """Return the answer of `fedward_node.gateway.records`.
+def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
+    """Return the answer of `fedward_node.gateway.records`; `given` is its input, which no log of the cluster shows.
 
     Raises:
         ClusterError: there is no gateway, or it is of an earlier release.
     """
+    verb, *arguments = _python(namespace, "-m", "fedward_node.gateway.records", "/state", *question)
     try:
-        return json.loads(kubectl(_python(namespace, "-m", "fedward_node.gateway.records", "/state", *question)))
+        return json.loads(kubectl([verb, *(["--stdin"] if given else []), *arguments], given))
     except ClusterError as error:
+        if "invalid choice" in str(error):
+            raise OldGatewayError("this gateway's release cannot find or erase copies; upgrade the site") from error
         if "No module named" in str(error):
             raise ClusterError("this gateway's release keeps no cohorts; upgrade the site's chart") from error
         raise

@@ -71,7 +71,10 @@ def decline(
     namespace: SiteNamespace = None,
     reason: Annotated[str, typer.Option(help="Why. The researcher sees this, but not your name.")] = "",
 ) -> None:
-    """Refuse a job at a hospital, or withdraw its approval and stop its trainer. "fedward approve" undoes it."""
+    """Refuse a job at a hospital, or withdraw its approval, stop its trainer and delete that trainer's volume.
+
+    "fedward approve" admits the job again, but does not bring back the volume or its local layers.
+    """
     from fedward_cli.cluster import approvals
     from fedward_operator.site.views import LONGEST_REASON
 
@@ -82,6 +85,7 @@ def decline(
     approvals.wait_until_declined(request)
     done = "Withdrew the approval of" if request.is_approved else "Declined"
     typer.echo(f"{done} {request.details['job']}. It does not run here; what has left already cannot be recalled.")
+    typer.echo("A site after version 0.4 also deletes the trainer's volume, with its prepared scans and scores.")
 
 
 def approve(

@@ -81,10 +81,20 @@ def patient(
     source: Annotated[
         Path | None, typer.Option("--from", metavar="DIR", help="The --out folder of a run, instead of a cluster.")
     ] = None,
+    erase: Annotated[bool, typer.Option("--erase", help="Erase the copies, and record that in the audit log.")] = False,
 ) -> None:
-    """List the jobs that have used a patient, and for what."""
+    """List the jobs and models that have used a patient, and the copies that Fedward holds of their data.
+
+    With --erase, the exit code is 1 if the patient is unknown, or a copy may be left.
+    """
     from fedward_cli.study import patients
 
     if source is not None and namespace is not None:
         raise InputError("--from and --namespace both name the site; give one of them")
-    typer.echo("\n".join(patients.in_run(name, source) if source else patients.at_hospital(name, namespace)))
+    if source is not None:
+        answer = patients.search_run(name, source, erase=erase)
+    else:
+        answer = patients.search_hospital(name, namespace, erase=erase)
+    typer.echo("\n".join(answer.text(is_erased=erase)))
+    if erase and (answer.obstacles or not answer.is_known):
+        raise typer.Exit(FAILED)

@@ -31,6 +31,7 @@ from fedward_cli.local import extras
 from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
+from fedward_cli.local.erasure import erase_departed
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
@@ -279,6 +280,7 @@ class _Run:
                 failure = await self._wait(tasks, observer)
             finally:
                 await _stop(*watchers, observer, *tasks.values())
+        await asyncio.to_thread(erase_departed, self.folder)
         problems = tuple(self.lost.values())
         if failure:
             if self.folder.refusal("initialise") and not self.folder.initial.exists():

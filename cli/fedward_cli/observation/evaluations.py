@@ -12,6 +12,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates import noisy
 from fedward_protocol.scores.estimates.histograms import Histogram
+from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -59,6 +60,18 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
         if lacking := _lacking(_averaged(sites), regions, "finite value"):
             yield f"some means ({split}) leave out {lacking}"
         yield from _unpooled(split, sites)
+
+
+def departures(history: History) -> Iterator[str]:
+    """Yield what follows from scores that sites have withheld since a held-out patient left."""
+    cause = "because scores with and without a patient who has left would reveal that patient's diagnosis"
+    if sites := [site.name for site in history.status.sites if WITHHELD in site.metrics]:
+        yield (
+            f"the validation scores of {_listed(sites)} end early, {cause}; the model was chosen among the later "
+            "rounds by the other sites, or is the last one, without a chosen threshold; evaluation.noise avoids this"
+        )
+    if sites := sorted({site for (site, _), test in history.tests.items() if WITHHELD in test.metrics}):
+        yield f"the repeated test of {_listed(sites)} stays at the site, {cause}"
 
 
 def _causes_of_empty_test(plan: Plan) -> str:

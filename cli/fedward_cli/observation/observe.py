@@ -30,6 +30,7 @@ from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.estimates.roc import pooled_auc
+from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 from fedward_protocol.wire.federation_pb2_grpc import FederationStub
@@ -243,9 +244,11 @@ def _record(part: pb.SiteRound, closed: pb.RoundClosed | None, status: pb.JobSta
 
 
 def means(metrics: Mapping[str, pb.MeanMetric]) -> dict[str, Mean]:
-    """Convert metrics, without sums that are infinite or not a number."""
+    """Convert metrics, without the mark `WITHHELD`, and without sums that are infinite or not a number."""
     return {
-        name: Mean(sum=mean.sum, count=mean.count) for name, mean in sorted(metrics.items()) if abs(mean.sum) <= LARGEST
+        name: Mean(sum=mean.sum, count=mean.count)
+        for name, mean in sorted(metrics.items())
+        if abs(mean.sum) <= LARGEST and name != WITHHELD
     }
 
 

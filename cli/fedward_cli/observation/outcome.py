@@ -16,7 +16,7 @@ from typing import Any, Literal
 from fedward_cli.folders.bundles import WEIGHTS, write_files, write_monai_bundle
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.observation import losses, unchanged
-from fedward_cli.observation.evaluations import evaluations_of, gaps
+from fedward_cli.observation.evaluations import departures, evaluations_of, gaps
 from fedward_cli.observation.observe import History
 from fedward_cli.records import (
     METRICS,
@@ -93,7 +93,7 @@ def result_of(
         for number, closed in sorted(history.closed.items())
         for site in closed.missing
     )
-    unmeasured: list[Problem] = []
+    unmeasured = [Problem(reason=NOT_EVALUATED, detail=detail) for detail in departures(history)]
     is_reported = plan.evaluation.metric in status.metrics
     if ending.state == "Completed" and plan.evaluation.metric and not (is_reported or noisy):
         detail = f"no site reported {plan.evaluation.metric} (evaluation.metric), so the model is the last one"

@@ -197,6 +197,9 @@ def _sentence(event: str, facts: Facts) -> str | None:
             parts = ", ".join(f"{count} for {part}" for part, count in facts["patients"].items() if count)
             changes = "".join(f"; {facts[name]} {text}" for name, text in _CHANGES.items() if facts.get(name))
             return f"Patients: {parts or 'none'}{changes}. Cohort {facts['digest'][:12]}."
+        case "erased":
+            volume = ", with the trainer's volume" if facts.get("volume") else ""
+            return f"Copies of patients' data were erased{who}{volume}. Cause: {facts['cause']}."
         case "failure":
             return f"The site failed{why}."
         case "model_received":

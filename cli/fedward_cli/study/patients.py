@@ -1,49 +1,166 @@
-"""Find the jobs that have used a patient. The name is turned into its pseudonym on this machine."""
+"""Show which jobs have used a patient and what is held of them, and erase that. The name stays on this machine."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
+from dataclasses import dataclass, field
+from pathlib import Path, PurePath
 from typing import Any
 
 from fedward_cli.cluster import gateway
+from fedward_cli.cluster.approvals import user_name
+from fedward_cli.cluster.kubectl import ForbiddenError, kubectl
+from fedward_cli.cluster.trainer_states import trainer_states
 from fedward_cli.errors import InputError
-from fedward_cli.folders.run import Folder
+from fedward_cli.folders.run import Folder, locked
 from fedward_cli.local.cohorts import key_file
+from fedward_cli.local.erasure import SiteFiles
 from fedward_node.gateway.records import uses_of
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
+from fedward_protocol.datasets.erasure import Cause
+from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.reasons import RefusedError
 
 _CAVEAT = "Jobs without a cohort are not listed, and the name must be spelt exactly as in the data set."
+_AFTER_ERASURE = (
+    "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
+    f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
+)
 
 
-def at_hospital(name: str, namespace: str | None) -> list[str]:
-    """Return the answer's lines."""
-    key = gateway.cohort_key(namespace)
-    return [*_lines(gateway.ask(namespace, "patient", pseudonym(key, name)), key), _CAVEAT]
+@dataclass(slots=True)
+class Answer:
+    """What was found of a patient.
+
+    Attributes:
+        is_known: a job has used them, or a file names them.
+        obstacles: why an erasure is not, or would not be, complete.
+    """
+
+    lines: list[str] = field(default_factory=list)
+    is_known: bool = False
+    has_copies: bool = False
+    obstacles: list[str] = field(default_factory=list)
+
+    def add_uses(self, found: dict[str, Any], key: bytes, prefix: str = "") -> list[PatientUse]:
+        """Add and return what a gateway's cohorts record."""
+        uses = [PatientUse.model_validate(each) for each in found["uses"]]
+        self.lines += [prefix + line for line in [*map(_describe, uses)] or ["no job's cohort has this patient"]]
+        self.lines += [f"{prefix}{job} continues a model that they trained" for job in found.get("continued", ())]
+        self.is_known |= bool(uses)
+        if set(found["keys"]) - {key_id(key)}:
+            self.obstacles.append("some cohorts were fixed with an earlier key, and cannot be searched without it")
+        return uses
+
+    def add_copies(self, copies: Iterable[str], *, are_erased: bool) -> None:
+        for copy in copies:
+            self.lines.append(f"  {'erased' if are_erased else 'held'}: {copy}")
+            self.is_known = self.has_copies = True
+
+    def text(self, *, is_erased: bool) -> list[str]:
+        """Return the lines, with what the reader has to do next."""
+        lines = [*self.lines, *(f"warning: {each}" for each in self.obstacles)]
+        if self.is_known and not (self.has_copies or self.obstacles):
+            lines.append("No copy of their name, scans, labels or scores was found.")
+        if is_erased:
+            lines += _AFTER_ERASURE if self.is_known else ["Nothing was erased."]
+        elif self.has_copies:
+            lines.append("To erase these copies, add --erase.")
+        return [*lines, _CAVEAT]
 
 
-def in_run(name: str, out: Path) -> list[str]:
-    """Return the answer's lines for each site of a local run.
+def search_hospital(name: str, namespace: str | None, *, erase: bool = False) -> Answer:
+    """Search a site's gateway and its trainers' states.
 
     Raises:
-        InputError: the folder has no run with cohorts.
+        ClusterError: the site cannot be searched, or the user may not erase.
+    """
+    key = gateway.cohort_key(namespace)
+    answer = Answer()
+    uses = answer.add_uses(gateway.ask(namespace, "patient", pseudonym(key, name)), key)
+
+    def ask_for_copies(*options: str) -> Any:
+        return gateway.ask(namespace, "copies", pseudonym(key, name), *options, given=f"{key.hex()}\n")
+
+    try:
+        found = ask_for_copies()
+        states = list(trainer_states(namespace, {use.record.job.uid for use in uses}))
+    except (gateway.OldGatewayError, ForbiddenError) as error:
+        if erase:
+            raise
+        answer.obstacles.append(f"the copies are not listed: {error}")
+        return answer
+    ended = [state for state in states if state.has_ended]
+    if erase:
+        user = user_name(kubectl)
+        for state in ended:
+            state.delete(namespace)
+        found = ask_for_copies("--erase", f"--by={user}", *(f"--volume={state.job_uid}" for state in ended))
+    answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
+    answer.add_copies((f"the trainer's volume and log of {state.job}, whole" for state in ended), are_erased=erase)
+    departed = {use.record.job.uid for use in uses if use.has_left}
+    for state in states:
+        if not state.has_ended and state.job_uid not in departed:
+            answer.obstacles.append(
+                f"{state.job} has not ended, and its trainer still has the patient. List them in {OPT_OUT_FILE} and "
+                f"wait for its next round, or run `fedward decline {state.job}`"
+            )
+        elif not state.has_ended:
+            answer.obstacles.append(f"the trainer's log of {state.job} may name a case; erase again when it has ended")
+    answer.obstacles += [f"gateway/models/{each} has a damaged receipt; delete it" for each in found["unreadable"]]
+    return answer
+
+
+def search_run(name: str, out: Path, *, erase: bool = False) -> Answer:
+    """Search each site of a local run.
+
+    Raises:
+        InputError: the folder has no run with cohorts, or an erasure finds it in use or cannot be recorded.
     """
     folder = Folder(out)
     if not key_file(folder).exists():
         raise InputError(f"--from {out}: has no cohorts; name the --out folder of a run")
     key = key_file(folder).read_bytes()
-    answers = {site: uses_of(folder.gateway(site), pseudonym(key, name)) for site in folder.read_plan().sites}
-    return [*(f"{site}: {line}" for site, answer in answers.items() for line in _lines(answer, key)), _CAVEAT]
+    answer = Answer()
+    with locked(folder) if erase else nullcontext():
+        for site in folder.read_plan().sites:
+            answer.add_uses(uses_of(folder.gateway(site), pseudonym(key, name)), key, f"{site}: ")
+            files = SiteFiles(folder, site)
+            copies = files.copies_of({pseudonym(key, name)})
+            try:
+                files.erase(copies if erase else (), Cause.REQUEST)
+            except RefusedError as refused:
+                detail = f"the erasure cannot be recorded ({refused.detail}); restore the audit log, or delete the run"
+                raise InputError(f"{site}: {detail}") from refused
+            places = ((copy.path.relative_to(folder.out), copy.content) for copy in copies)
+            answer.add_copies(_by_folder(places), are_erased=erase)
+    return answer
 
 
-def _lines(answer: dict[str, Any], key: bytes) -> Iterator[str]:
-    for use in map(PatientUse.model_validate, answer["uses"]):
-        job = use.record.job
-        cases = f"{use.cases} case{'' if use.cases == 1 else 's'}"
-        left = "; has opted out since" if use.has_left else ""
-        since = f"from {use.record.fixed_at:%Y-%m-%d}"
-        yield f"{job.namespace}/{job.name} on {use.record.dataset}, {since}: {cases} for {use.part}{left}"
-    if not answer["uses"]:
-        yield "no job's cohort has this patient"
-    if set(answer["keys"]) - {key_id(key)}:
-        yield "warning: some cohorts were fixed with an earlier key, and cannot be searched without it"
+def at_hospital(name: str, namespace: str | None) -> list[str]:
+    """Return the lines of `search_hospital`."""
+    return search_hospital(name, namespace).text(is_erased=False)
+
+
+def in_run(name: str, out: Path) -> list[str]:
+    """Return the lines of `search_run`."""
+    return search_run(name, out).text(is_erased=False)
+
+
+def _describe(use: PatientUse) -> str:
+    record = use.record
+    cases = f"{use.cases} case{'' if use.cases == 1 else 's'}"
+    left = "; has opted out since" if use.has_left else ""
+    model = f"; delivered the model {record.model[:12]}" if record.model else ""
+    job = f"{record.job.namespace}/{record.job.name}"
+    return f"{job} on {record.dataset}, from {record.fixed_at:%Y-%m-%d}: {cases} for {use.part}{left}{model}"
+
+
+def _by_folder(copies: Iterable[tuple[PurePath, str]]) -> Iterator[str]:
+    """Yield one line for the files of a folder that hold the same."""
+    groups: dict[tuple[PurePath, str], list[PurePath]] = {}
+    for path, content in copies:
+        groups.setdefault((path.parent, content), []).append(path)
+    for (folder, content), paths in groups.items():
+        yield f"{content}, in {paths[0] if len(paths) == 1 else f'{len(paths)} files of {folder}'}"

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import fcntl
 import hashlib
+import os
 from collections import Counter
-from collections.abc import AsyncIterable, Collection, Iterator
+from collections.abc import AsyncIterable, Callable, Collection, Iterator
+from contextlib import suppress
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from fedward_node.gateway.audit import JobAudit
+from fedward_node.gateway.departures import Departures, PartSize
+from fedward_node.gateway.evaluations import Report
 from fedward_protocol.datasets.cohort import MOST_NBYTES, USED_PARTS, Cohort, CohortRecord, Member, Part, PatientUse
+from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.files import write_file
 from fedward_protocol.job_token import JobToken
 from fedward_protocol.reasons import Reason, RefusedError
@@ -43,11 +49,38 @@ class CohortStore:
     def write_cohort(self, job: str, cohort: Cohort) -> None:
         write_file(self._path(job, "members"), cohort.to_json())
 
+    def change_cohort(self, job: str, change: Callable[[Cohort], Cohort]) -> None:
+        """Replace a cohort under a lock, because an erasure runs in a process of its own."""
+        with (self._folder / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            self.write_cohort(job, change(self.cohort(job)))
+
+    def file_of(self, job: str) -> Path:
+        """Return the file of a job's members."""
+        return self._path(job, "members")
+
+    def note_use(self, job: str) -> None:
+        """Set `last_use` to now."""
+        with suppress(FileNotFoundError):
+            os.utime(self._path(job, "job"))
+
+    def last_use(self, job: str) -> datetime:
+        """Return when the trainer of a job with a record last called the gateway."""
+        return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
+
+    def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
+        """Return for each data set the patients that pseudonyms mean. Not every job has each case of a patient."""
+        found: dict[str, set[str]] = {}
+        for record in self.records():
+            found.setdefault(record.dataset, set()).update(self.cohort(record.job.uid).patients_with(pseudonyms))
+        return {dataset: patients.intersection(pseudonyms) or patients for dataset, patients in found.items()}
+
     def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
         """Yield how each job has used the patient who has, or whose case has, one of these pseudonyms."""
+        by_dataset = self.patients_with(pseudonyms)
         for record in self.records():
             members = self.cohort(record.job.uid).members
-            patients = {each.patient for each in members if each.case in pseudonyms or each.patient in pseudonyms}
+            patients = by_dataset[record.dataset]
             counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
             for (part, has_left), cases in counts.items():
                 if part != "unused":
@@ -65,7 +98,8 @@ class Cohorts:
         self._store = CohortStore(state)
         self._audit = audit
         self._writing = asyncio.Lock()
-        self._patients: dict[str, dict[Part, int]] = {}
+        self._departures = Departures(state)
+        self._sizes: dict[str, dict[Part, PartSize]] = {}
 
     async def read(self, token: JobToken, initial: str) -> Cohort:
         """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues."""
@@ -81,10 +115,11 @@ class Cohorts:
         cohort = await _receive(chunks)
         async with self._writing:
             before = await asyncio.to_thread(self._store.cohort, token.job.uid)
-            if cohort == before:
-                return
             if before.members and not cohort.follows(before):
                 raise RefusedError(Reason.PLAN_MISMATCH, "the job's cohort is fixed; its patients can only leave")
+            cohort = await asyncio.to_thread(before.updated_by, cohort)
+            if cohort == before:
+                return
             record = self._store.record(token.job.uid) or self._new_record(token, "")
             await self._audit.write(
                 "cohort",
@@ -96,21 +131,34 @@ class Cohorts:
                 continues=list(record.continues),
                 **asdict(cohort.changes),
             )
+            if departed := cohort.departed() - before.departed():
+                await self._audit.write("erased", token, cause=Cause.OPT_OUT, patients=len(departed))
             if not before.members:
                 self._store.write_record(record.model_copy(update={"fixed_at": datetime.now(UTC)}))
-            await asyncio.to_thread(self._store.write_cohort, token.job.uid, cohort)
-            self._patients[token.job.uid] = _count_patients(cohort)
+            await asyncio.to_thread(self._store.change_cohort, token.job.uid, lambda stored: stored.updated_by(cohort))
+            self._sizes[token.job.uid] = _sizes_of(cohort)
 
     def patients(self, token: JobToken, part: Part) -> int:
         """Return the number of a job's patients in a part; 0 if the job has no cohort."""
-        if token.job.uid not in self._patients:
-            self._patients[token.job.uid] = _count_patients(self._store.cohort(token.job.uid))
-        return self._patients[token.job.uid][part]
+        return self._size(token, part).patients
+
+    def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
+        """Withhold the exact scores in `leaving` if the job has released those of other patients of this part."""
+        self._departures.hide(received, leaving, token, part, self._size(token, part))
+
+    def note_use(self, token: JobToken) -> None:
+        """Remember that a job still runs, so that its period of retention has not begun."""
+        self._store.note_use(token.job.uid)
 
     def note_model(self, token: JobToken, model: pb.ModelRef) -> None:
         """Remember the model that a job has delivered, from which a later job may start."""
         if model.round > 0 and (record := self._store.record(token.job.uid)):
             self._store.write_record(record.model_copy(update={"model": model.digest.hex()}))
+
+    def _size(self, token: JobToken, part: Part) -> PartSize:
+        if token.job.uid not in self._sizes:
+            self._sizes[token.job.uid] = _sizes_of(self._store.cohort(token.job.uid))
+        return self._sizes[token.job.uid][part]
 
     def _read(self, token: JobToken, initial: str) -> Cohort:
         cohort = self._store.cohort(token.job.uid)
@@ -142,8 +190,8 @@ class Cohorts:
         )
 
 
-def _count_patients(cohort: Cohort) -> dict[Part, int]:
-    return {part: cohort.patients(part) for part in USED_PARTS}
+def _sizes_of(cohort: Cohort) -> dict[Part, PartSize]:
+    return {part: PartSize.of(cohort, part) for part in USED_PARTS}
 
 
 async def _receive(chunks: AsyncIterable[pb.Chunk]) -> Cohort:

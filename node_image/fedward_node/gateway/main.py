@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from fedward_node.gateway.audit import AuditLog, read_records
 from fedward_node.gateway.continuity import count_uncharged
+from fedward_node.gateway.erasure import PendingRecords
 from fedward_node.gateway.ledger import Ledger
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.service import Gateway
@@ -31,6 +32,7 @@ from fedward_protocol.rpc import Server
 STOP_S = 2.0
 """How long calls may continue after SIGTERM; trainers repeat those that are cut off."""
 SWEEP_EVERY_S = 3600.0
+_RECORD_EVERY_S = 1.0
 
 _log = logging.getLogger(__name__)
 
@@ -82,10 +84,12 @@ async def _serve(chosen: argparse.Namespace) -> None:
         server = Server(gateway.handler(), certificates, chosen.listen, require_client=False)
         with probes.serve(chosen.metrics, metrics.registry, ready):
             sweeping = asyncio.create_task(_sweep(gateway))
+            recording = asyncio.create_task(_record(PendingRecords(chosen.state), audit))
             await server.start()
             _log.info("serving", extra={"identity": certificate.identity.uri, "listen": chosen.listen})
             await stopped.wait()
             sweeping.cancel()
+            recording.cancel()
             await server.stop(STOP_S)
     _log.info("stopped")
 
@@ -103,7 +107,22 @@ async def _sweep(gateway: Gateway) -> None:
             gateway.sweep(datetime.now(UTC))
         except (OSError, ValueError) as error:  # the disk is broken, or a file on it
             _log.warning("files of expired jobs cannot be deleted: %s", error)
+        try:
+            await asyncio.to_thread(gateway.apply_retention, datetime.now(UTC))
+        except (OSError, ValueError, RefusedError) as error:
+            _log.error("files beyond the policy's retentionDays cannot be erased: %s", error)
         await asyncio.sleep(SWEEP_EVERY_S)
+
+
+async def _record(pending: PendingRecords, audit: AuditLog) -> None:
+    throttle = LogThrottle()
+    while True:
+        try:
+            pending.flush(audit.append)
+        except (OSError, ValueError, RefusedError) as error:
+            if throttle.should_log(str(error)):
+                _log.error("an erasure is not in the audit log yet: %s", error)
+        await asyncio.sleep(_RECORD_EVERY_S)
 
 
 def find_problem(certificate: Certificate, folders: Mapping[str, Path], now: datetime) -> str | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import shutil
 from collections.abc import Collection
@@ -63,6 +64,23 @@ class ModelStore:
         """Add a verified draft to the job's files."""
         self.draft(receipt, name).replace(self._folder(receipt) / name)
         self.update(receipt.with_file(name, file))
+
+    def path_of(self, receipt: Receipt, name: str) -> Path:
+        return self._folder(receipt) / name
+
+    def rewrite(self, receipt: Receipt, name: str, content: bytes) -> None:
+        """Replace one of a job's files, or delete it if the content is empty, and keep the receipt true."""
+        receipt = self.find(receipt.plan_digest) or receipt
+        path = self.path_of(receipt, name)
+        # The receipt first, so that an interrupted call leaves the old file, which the next erasure finds again.
+        if content:
+            file = KeptFile(sha256=hashlib.sha256(content).hexdigest(), nbytes=len(content), round=receipt.model.round)
+            self.update(receipt.with_file(name, file))
+            write_file(path, content)
+        else:
+            others = {other: file for other, file in receipt.files.items() if other != name}
+            self.update(receipt.model_copy(update={"files": others}))
+            path.unlink(missing_ok=True)
 
     def surplus(self, newest: Receipt, keep: int) -> list[Receipt]:
         """Return the jobs beyond the policy's number.

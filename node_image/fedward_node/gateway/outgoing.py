@@ -133,7 +133,8 @@ class Outgoing:
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
         cases = take_cases(received, self._allowance)
         evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
-        patients = self._patients("test" if evaluation.test else "validation")
+        part: Part = "test" if evaluation.test else "validation"
+        patients = self._patients(part)
         evaluations.release(received, evaluation, self._token, self._plan, patients)
         if self._request != _Request(evaluation.model_digest, evaluation.test):
             _log.warning("dropped an evaluation that the hub did not request")
@@ -150,12 +151,14 @@ class Outgoing:
         elif evaluation.test and self._allowance.subgroups and self._subgroups is not None:
             single = received.summaries.cases
             await asyncio.to_thread(self._subgroups.add, evaluation, single, self._allowance, self._plan)
+        if self._cohorts is not None:
+            self._cohorts.hide_departures(received, evaluation, self._token, part)
         await self._audit.write(
             "evaluation",
             self._token,
             round=evaluation.round,
             model=evaluation.model_digest.hex(),
-            split="test" if evaluation.test else "validation",
+            split=part,
             seconds=evaluation.evaluate_seconds,
             metrics=evaluations.metric_facts(evaluation.metrics),
             **evaluations.summary_facts(evaluation, self._plan),

@@ -6,20 +6,56 @@ import argparse
 import json
 import math
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Any
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA
 from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.erasure import Holdings, PendingRecords
 from fedward_node.gateway.ledger import Ledger
+from fedward_protocol.datasets.erasure import Cause, Selection
+from fedward_protocol.kept_models import list_models
 
 
 def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
     """Return how jobs have used a patient, and the ids of the keys with which the cohorts were fixed."""
     store = CohortStore(state)
-    uses = [each.model_dump(mode="json", by_alias=True) for each in store.uses({pseudonym})]
-    return {"uses": uses, "keys": sorted({store.cohort(record.job.uid).key for record in store.records()} - {""})}
+    records = store.records()
+    uses = list(store.uses({pseudonym}))
+    trained = {use.record.job.uid for use in uses if use.part == "training"}
+    heirs = [each.job for each in records if each.job.uid not in trained and trained.intersection(each.continues)]
+    return {
+        "uses": [use.model_dump(mode="json", by_alias=True) for use in uses],
+        "continued": [f"{job.namespace}/{job.name}" for job in heirs],
+        "keys": sorted({store.cohort(record.job.uid).key for record in records} - {""}),
+    }
+
+
+def copies_of(
+    state: Path, key: bytes, pseudonym: str, *, erase: bool = False, volumes: Collection[str] = (), by: str = ""
+) -> dict[str, Any]:
+    """Return the path and the content of each copy of a patient, and the folders that cannot be searched.
+
+    Args:
+        state: the gateway's folder.
+        key: of the pseudonyms. It is not stored.
+        pseudonym: of the patient, or of one of their cases.
+        erase: also erase the copies, and record that.
+        volumes: uids of the jobs whose trainers' volumes the caller has deleted, for the record.
+        by: who has asked for the erasure, for the record.
+    """
+    store, holdings = CohortStore(state), Holdings(state)
+    patients = store.patients_with({pseudonym})
+    found = []
+    for stored in holdings.jobs():
+        selection = Selection(key, store.cohort(stored.job.uid), patients.get(stored.dataset) or {pseudonym})
+        copies = list(holdings.of_patients(stored, selection))
+        found += [(str(copy.path.relative_to(state)), copy.content) for copy in copies]
+        has_volume = stored.job.uid in volumes
+        if erase and (copies or has_volume):
+            stored.erase(copies, Cause.REQUEST, PendingRecords(state).append, by=by or None, volume=has_volume)
+    return {"copies": found, "unreadable": list_models(state / "models").unreadable}
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
@@ -37,6 +73,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
     questions = parser.add_subparsers(dest="question", required=True)
     patient = questions.add_parser("patient", help="which jobs have used a patient")
     patient.add_argument("pseudonym")
+    copies = questions.add_parser("copies", help="what is held of a patient; reads the key, in hexadecimal, from stdin")
+    copies.add_argument("pseudonym")
+    copies.add_argument("--erase", action="store_true")
+    copies.add_argument("--volume", action="append", default=[], help="uid of a job whose volume was deleted")
+    copies.add_argument("--by", default="", help="who asks for the erasure")
     spent = questions.add_parser("spent", help="the ε that a data set has spent")
     spent.add_argument("dataset")
     spent.add_argument("same_patients", nargs="*", help="the data sets that share its budgets")
@@ -44,6 +85,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     chosen = parser.parse_args(arguments)
     if chosen.question == "patient":
         json.dump(uses_of(chosen.state, chosen.pseudonym), sys.stdout)
+    elif chosen.question == "copies":
+        key = bytes.fromhex(sys.stdin.readline())
+        found = copies_of(chosen.state, key, chosen.pseudonym, erase=chosen.erase, volumes=chosen.volume, by=chosen.by)
+        json.dump(found, sys.stdout)
     else:
         json.dump(spent_of(chosen.state, chosen.dataset, chosen.delta, chosen.same_patients), sys.stdout)
     return 0

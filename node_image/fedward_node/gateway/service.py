@@ -20,6 +20,7 @@ from fedward_node.gateway import egress
 from fedward_node.gateway.audit import JobAudit, OperatorAudit
 from fedward_node.gateway.cohorts import Cohorts
 from fedward_node.gateway.delivery import Deliveries
+from fedward_node.gateway.erasure import Retention
 from fedward_node.gateway.masking import Masking
 from fedward_node.gateway.metrics import Metrics
 from fedward_node.gateway.model_store import ModelStore
@@ -90,6 +91,7 @@ class Gateway:
         self._audit = JobAudit(append, metrics.audit_entries.inc)
         self._operator_audit = OperatorAudit(state / "operator-events", append)
         self._cohorts = Cohorts(state, self._audit)
+        self._retention = Retention(state, append)
         self._plans = Plans(state)
         self._aggregators = Aggregators(certificates.current)
         self._masking = Masking(state / "masking", certificates.current)
@@ -139,6 +141,14 @@ class Gateway:
         self._submissions.sweep({job.uid for job in jobs})
         self._metrics.sweep(jobs)
         self._models.sweep(now)
+
+    def apply_retention(self, now: datetime) -> None:
+        """Erase what the hospital no longer keeps. It reads every cohort, so call it in a thread.
+
+        Raises:
+            OSError, RefusedError: the disk is broken, or the erasure cannot be recorded.
+        """
+        self._retention.sweep(now)
 
     async def attend(self, _: object, context: AttendContext) -> None:
         """Relay a trainer's session until the hub ends it or the token expires."""
@@ -216,7 +226,11 @@ class Gateway:
     async def record(self, signed: pb.SignedEvent, context: AnyContext) -> pb.KeepFileReply:
         """Write an event of the site's operator to the audit log."""
         try:
-            await asyncio.to_thread(self._operator_audit.write, SiteEvent.verify(signed, self._operator_key))
+            event = SiteEvent.verify(signed, self._operator_key)
+            if event.event == "retention":
+                await asyncio.to_thread(self._retention.set_days, event.facts["days"])
+            else:
+                await asyncio.to_thread(self._operator_audit.write, event)
         except RefusedError as refused:
             self._report(None, refused)
             await rpc.abort(context, refused)
@@ -233,6 +247,7 @@ class Gateway:
             logs.about(job=f"{job.namespace}/{job.name}", attempt=token.attempt)
             self._metrics.of(job).seen()
             self._spending.remember(token)
+            self._cohorts.note_use(token)
             yield token
             return
         except RefusedError as error:

@@ -151,6 +151,8 @@ class Submissions:
             raise RefusedError(Reason.PLAN_MISMATCH, "this site is external, so no update leaves it")
         check_training_size(token, max(header.samples, 1), self._cohorts)
         self._apply_quota(token, plan, header)
+        if self._cohorts is not None:
+            self._cohorts.hide_departures(part.header.report, header.report, token, "validation")
         if allowance.noise and plan.training.differential_privacy:
             header.report.train_loss = math.nan
         if cases is not None:

@@ -219,6 +219,8 @@ class Agent:
     async def _finish(self, finish: pb.Finish) -> None:
         """Hand over the site's own files while the session is open, which keeps the hub from removing this pod."""
         await asyncio.to_thread(delete_lasting_cases)
+        if self._cohort is not None:
+            await self._cohort.finish()
         digest = finish.model.digest
         table = await asyncio.to_thread(self._evaluations.write_table, digest, finish.thresholds)
         validation = self._state.evaluation(digest)
@@ -377,6 +379,8 @@ class Agent:
         if self._cohort is not None and await self._cohort.has_new_opt_outs():
             _log.info("the opt-outs have changed, so the program reads the data again")
             await self._program.close(finished=False)
+            await self._program.start()
+            await self._retry(self._cohort.report)
         result = await self._program.run(task, report)
         if self._cohort is not None:
             await self._retry(self._cohort.report)

@@ -7,13 +7,17 @@ import logging
 import os
 import secrets
 import time
+from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 
 import grpc
 
+from fedward_node.trainer.erasure import copies_of_results
 from fedward_node.trainer.session import GatewayClient
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
 from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.datasets.erasure import Selection
 from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
 from fedward_protocol.files import write_file
 from fedward_protocol.plan import Plan
@@ -38,6 +42,7 @@ class CohortKeeper:
         self._gateway = gateway
         self._plan = plan
         self._data = data
+        self._state = state
         self._folder = CohortFolder.of_trainer(state)
         self._site_key = job_token.with_name(KEY_FILE)
         self._is_durable = self._site_key.exists()
@@ -71,14 +76,33 @@ class CohortKeeper:
         write_file(folder.fixed, cohort.to_json())
 
     async def report(self, token: bytes) -> None:
-        """Have the gateway store what the program has found, if that is new. It must be stored before results leave."""
+        """Have the gateway store what the program has found, if that is new, and erase the patients who have left.
+
+        Call it between tasks, and before their results leave.
+        """
         found = self._folder.found.read_bytes() if self._folder.found.exists() else b""
         if found in (b"", self._reported):
             return
+        cohort = await asyncio.to_thread(Cohort.parse, found)
+        await asyncio.to_thread(self._erase_departed, cohort)
         if self._is_durable:
             await self._gateway.keep_cohort(token, found)
+        if departed := cohort.departed():
+            # A gateway of 0.4 keeps their fingerprints, and would refuse the next cohort without them.
+            stored = await self._read_from_gateway(token) if self._is_durable else None
+            found = (stored or cohort.without_fingerprints(departed)).to_json()
+            write_file(self._folder.found, found)
         write_file(self._folder.fixed, found)
         self._reported = found
+
+    async def finish(self) -> None:
+        """Erase all scores of single cases if somebody opted out after the last task: only the program can tell who."""
+        with suppress(RefusedError):
+            if not await self.has_new_opt_outs():
+                return
+        _log.warning("the opt-outs have changed since the last task, so no scores of single cases are kept")
+        cohort = self._folder.read_fixed()
+        await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
 
     async def has_new_opt_outs(self) -> bool:
         """Return whether the program has to read the data again.
@@ -90,6 +114,18 @@ class CohortKeeper:
         if self._opt_outs.lines and not self._reported:
             _log.warning("the data set lists opt-outs, but this program does not use federation.split()")
         return bool(self._reported) and self._opt_outs.lines != before.lines
+
+    def _erase_departed(self, cohort: Cohort) -> None:
+        record = self._folder.erased
+        erased = record.read_text().split() if record.exists() else ()
+        if patients := cohort.departed().difference(erased):
+            self._erase(cohort, patients)
+            write_file(record, "\n".join(sorted(cohort.departed())))
+            _log.info("erased the scores of patients who have opted out", extra={"patients": len(patients)})
+
+    def _erase(self, cohort: Cohort, patients: Collection[str]) -> None:
+        for copy in copies_of_results(self._state, Selection(self._folder.key.read_bytes(), cohort, patients)):
+            copy.erase()
 
     def _read_opt_outs(self) -> OptOuts:
         started = time.monotonic()

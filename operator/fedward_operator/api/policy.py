@@ -331,6 +331,13 @@ class SitePolicySpec(Resource):
         description="Keep the scores of single cases with each model. They name cases, are stored on the gateway's "
         "volume, and are not sent to the hub. A change restarts running trainers",
     )
+    retention_days: int | None = Field(
+        None,
+        ge=1,
+        le=36_500,
+        description="Days after a job last ran here, after which its trainer's volume, its scores of single cases and "
+        "its cohort's fingerprints are erased; also of earlier jobs. No limit if left out",
+    )
     privacy: Privacy = Field(Privacy(), description="Protection of every update")
     export: Exported = Field(
         Exported(), description="Other numbers that may leave the hospital. A change restarts running trainers"

@@ -50,7 +50,7 @@ async def add_controllers(
     membership = Membership(secrets, settings, metrics.api_calls("hub"), now, caches.queue_mirrors)
     hub = await resources.enter_async_context(membership.hub)
     writer = StatusWriter(client, kinds.SITE_JOB, caches.site_jobs, site_jobs.is_busy)
-    reconciler = SiteJobReconciler(client, caches, key, settings, now, writer)
+    reconciler = SiteJobReconciler(client, caches, key, settings, now, writer, audit.record_erasure)
     writer = StatusWriter(client, kinds.SITE_POLICY, caches.policies, policies.is_busy)
     policy_reconciler = PolicyReconciler(client, caches, settings, lambda: membership.condition, now, writer)
     mirror = Mirror(hub, client, caches, settings)
@@ -63,6 +63,10 @@ async def add_controllers(
         selector=selector,
         restarted=metrics.watch_restarted,
     )
+
+    async def reconcile_policy(name: str) -> float | None:
+        audit.observe_policy(reconciler.policy())
+        return await policy_reconciler.reconcile(name)
 
     def released(policy: SitePolicySpec | None) -> dict[str, SharedDataset]:
         return audit.released(policy_reconciler.shared(policy))
@@ -92,7 +96,7 @@ async def add_controllers(
     manager.run(audit.run)
     manager.run(lambda: keep_network_policies(client, settings))
     manager.control(site_jobs, reconciler.reconcile)
-    manager.control(policies, policy_reconciler.reconcile)
+    manager.control(policies, reconcile_policy)
     manager.control(mirrors, mirror.reconcile, after=[hub_jobs.synced])
 
     def samples() -> Iterable[Sample]:

@@ -16,12 +16,13 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import JsonValue
 
 from fedward_operator import conditions, reasons
-from fedward_operator.api.policy import SharedDataset
+from fedward_operator.api.policy import SharedDataset, SitePolicySpec
 from fedward_operator.kube.client import ApiError, UnavailableError
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.membership import CERTIFICATE, RETRY_S, SecretStore
 from fedward_operator.site.views import SiteJobView
 from fedward_protocol import rpc
+from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.logs import LogThrottle
 from fedward_protocol.pki import gateway_name
 from fedward_protocol.plan import Study
@@ -63,6 +64,7 @@ class AuditTrail:
         self._queue: dict[str, SiteEvent] = {}
         self._has_events = asyncio.Event()
         self._queued_for_jobs: dict[str, _Queued] = {}
+        self._queued_retention: SiteEvent | None = None
         self._queued_statistics: dict[str, str] = {}
         self._recorded_statistics: dict[str, JsonValue] = {}
 
@@ -80,6 +82,20 @@ class AuditTrail:
             if event is not None and event != earlier:
                 self._add(event)
         self._queued_for_jobs[name] = now
+
+    def record_erasure(self, job: SiteJobView, cause: Cause, claim_uid: str) -> None:
+        """Queue that the volume of a job's trainer was deleted."""
+        self._add(_event("erased", _about(job) | {"cause": cause, "volume": True}, claim_uid))
+
+    def observe_policy(self, policy: SitePolicySpec | None) -> None:
+        """Queue the period of retention of the policy in force. The gateway applies it, and records each change."""
+        if policy is None:
+            return
+        facts: dict[str, JsonValue] = {"days": policy.retention_days}
+        before = self._queued_retention
+        if before is None or before.facts != facts:
+            self._queued_retention = _event("retention", facts, before.id if before else "")
+            self._add(self._queued_retention)
 
     def released(self, shared: Mapping[str, SharedDataset]) -> dict[str, SharedDataset]:
         """Return what is in the audit log of the datasets, else only their names, and queue the rest.

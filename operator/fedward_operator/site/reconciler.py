@@ -40,9 +40,11 @@ from fedward_operator.site.decide import (
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
 from fedward_operator.site.network_policies import keep_network_policies
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
+from fedward_operator.site.retention import find_expiry
 from fedward_operator.site.status import build_status
 from fedward_operator.site.terms import find_refusal, seconds_until_terms_end
 from fedward_operator.site.views import SiteJobView
+from fedward_protocol.datasets.erasure import Cause
 
 __all__ = [
     "ObservedSiteJob",
@@ -70,7 +72,9 @@ class SiteJobReconciler:
         settings: SiteSettings,
         now: Callable[[], datetime],
         writer: StatusWriter,
+        record_erasure: Callable[[SiteJobView, Cause, str], None] = lambda *_: None,
     ) -> None:
+        self._record_erasure = record_erasure
         self._client, self._caches, self._key, self._settings, self._now = client, caches, key, settings, now
         self._writer = writer
         self._last_places: dict[str, Place] = {}
@@ -114,6 +118,7 @@ class SiteJobReconciler:
             await self._stop(name)  # only once the failure is recorded: the evicted pods go with their Job
         elif decision.stage in (SiteJobStage.REFUSED, SiteJobStage.WAITING, SiteJobStage.SUSPENDED):
             await self._stop(name)
+        expiry_s = await self._expire(job, seen, decision.stage, policy)
         status = build_status(seen, decision, approval_digest(spec), find_approval(job, spec, self._now()))
         # All sites of a job wait for this one's admission.
         is_news = conditions.is_admitted(status["conditions"]) != conditions.is_admitted(
@@ -125,8 +130,25 @@ class SiteJobReconciler:
         token = self._caches.tokens.get((self._settings.namespace, naming.job_token(name)))
         if token is not None and decision.stage is SiteJobStage.RUNNING and retry_s is None:
             retry_s = (datetime.fromisoformat(token.renew_after) - self._now()).total_seconds()
-        timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s) if each is not None]
+        timers_s = [each for each in (delayed_s, decision.again_s, retry_s, terms_s, expiry_s) if each is not None]
         return min([*timers_s, *self._deadlines_s(name, status)], default=None)
+
+    async def _expire(
+        self, job: SiteJobView, seen: ObservedSiteJob, stage: SiteJobStage, policy: SitePolicySpec | None
+    ) -> float | None:
+        """Delete the trainer's state if that is due; return the seconds until it will be."""
+        expiry = find_expiry(seen, stage, policy.retention_days if policy else None)
+        if expiry is None or expiry.seconds:
+            return expiry.seconds if expiry else None
+        # A pod that has ended keeps its log, and keeps Kubernetes from deleting its claim.
+        for trainer in self._caches.trainers.of(job.name):
+            if trainer.ended and not trainer.deleting:
+                await self._client.delete(kinds.JOB, trainer.namespace, trainer.name, trainer.uid)
+        key = (self._settings.namespace, naming.state(job.name))
+        if (claim := self._caches.claims.get(key)) is not None and not claim.deleting:
+            await self._client.delete(kinds.CLAIM, *key, claim.uid)
+            self._record_erasure(job, expiry.cause, claim.uid)
+        return None
 
     async def _retry(self, job: SiteJobView, about: Mapping[str, str]) -> None:
         """Forget a failure at the hospital's request, so that a trainer joins the same attempt again."""
@@ -223,8 +245,8 @@ class SiteJobReconciler:
                 # An earlier attempt, one that was started under other rules, or that of a deleted job with this name.
                 if not each.deleting and (each.attempt != spec.attempt or each.basis != basis):
                     await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
-            if volume and state is not None and state.controller != job.uid:
-                return Problem(reasons.VOLUME_PENDING, "the volume of a deleted job with this name is being deleted")
+            if volume and state is not None and (state.controller != job.uid or (state.deleting and not trainers)):
+                return Problem(reasons.VOLUME_PENDING, "an earlier volume of a job with this name is being deleted")
             writes = []
             token = caches.tokens.get((settings.namespace, naming.job_token(job.name)))
             approval = find_approval(job, spec)

@@ -65,6 +65,8 @@ class OwnedView:
     controller: str
     basis: str
     renew_after: str
+    uid: str = ""
+    deleting: bool = False
 
 
 def view_site_job(item: Object) -> SiteJobView:
@@ -110,6 +112,8 @@ def view_owned(item: Object) -> OwnedView:
         controller=controller_of(metadata),
         basis=annotations.get(naming.TRAINER_DIGEST, ""),
         renew_after=annotations.get(naming.RENEW_AFTER, ""),
+        uid=metadata.get("uid", ""),
+        deleting="deletionTimestamp" in metadata,
     )
 
 

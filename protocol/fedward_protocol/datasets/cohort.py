@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import unicodedata
-from collections.abc import Iterator
+from collections.abc import Container, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Annotated, Literal
 
@@ -46,7 +46,7 @@ class Member:
     """One case.
 
     Attributes:
-        image: identifies its scans as they were at the start; empty if they are not known.
+        image: the fingerprint of its scans as they were at the start; empty if that is not known, or was erased.
         label: likewise for its labels.
         has_left: its patient has opted out since. That is never undone.
     """
@@ -57,6 +57,10 @@ class Member:
     image: Pseudonym = ""
     label: Pseudonym = ""
     has_left: bool = False
+
+    def without_fingerprints(self) -> Member:
+        """Return only the record of its use. With the key, the fingerprint of a label shows which class it is."""
+        return replace(self, image="", label="")
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,14 +115,36 @@ class Cohort:
         return len({member.patient for member in self.members if member.part == part and not member.has_left})
 
     def patients_who_left(self) -> int:
-        return len({member.patient for member in self.members if member.has_left})
+        return len(self.departed())
+
+    def patients_with(self, pseudonyms: Iterable[str]) -> frozenset[str]:
+        """Return the patients that pseudonyms mean. One that is no patient's may be that of a case."""
+        owners = {member.case: member.patient for member in self.members}
+        owners |= {member.patient: member.patient for member in self.members}
+        return frozenset(owners[each] for each in pseudonyms if each in owners)
+
+    def departed(self) -> frozenset[str]:
+        """Return the pseudonyms of the patients who have left."""
+        return frozenset(member.patient for member in self.members if member.has_left)
+
+    def without_fingerprints(self, patients: Container[str]) -> Cohort:
+        """Return the cohort without anything that derives from these patients' scans and labels."""
+        members = (each.without_fingerprints() if each.patient in patients else each for each in self.members)
+        return replace(self, members=tuple(members))
 
     def follows(self, before: Cohort) -> bool:
-        """Return whether this is the same cohort as before, except that more patients may have left."""
+        """Return whether this has the same members and split as before, except that more patients may have left."""
         if self.key != before.key or len(self.members) != len(before.members):
             return False
         pairs = zip(self.members, before.members, strict=True)
-        return all(now in (then, replace(then, has_left=True)) for now, then in pairs)
+        bare = ((now.without_fingerprints(), then.without_fingerprints()) for now, then in pairs)
+        return all(now in (then, replace(then, has_left=True)) for now, then in bare)
+
+    def updated_by(self, found: Cohort) -> Cohort:
+        """Return what is stored of a cohort that `follows` this one. No erased fingerprint comes back."""
+        pairs = zip(self.members or found.members, found.members, strict=True)
+        members = tuple(replace(then, has_left=now.has_left) for then, now in pairs)
+        return replace(found, members=members).without_fingerprints(found.departed())
 
     def notes(self) -> Iterator[str]:
         """Yield what has happened to the data since the cohort was fixed, without names."""

@@ -33,6 +33,7 @@ class CohortFolder:
         key: of the pseudonyms.
         fixed: the cohort as the gateway has it; the agent writes it.
         found: the cohort as the program last found it.
+        erased: the pseudonyms of the departed patients whose copies the agent has erased.
     """
 
     def __init__(self, path: Path) -> None:
@@ -41,6 +42,7 @@ class CohortFolder:
         self.key = path / "key"
         self.fixed = path / "fixed.json"
         self.found = path / "found.json"
+        self.erased = path / "erased"
 
     @classmethod
     def of_trainer(cls, state: Path) -> CohortFolder:
@@ -195,8 +197,12 @@ class Enrolment:
             patient=self._pseudonym(case.patient),
             part=case.part,
             image=self._pseudonym(case.image),
-            label=self._pseudonym(case.label),
+            label=self._label_fingerprint(case),
         )
+
+    def _label_fingerprint(self, case: Candidate) -> str:
+        """Hash a label together with its case, so that the cases of one class do not look alike."""
+        return self._pseudonym(case.label and f"{case.name}\0{case.label}")
 
     def _part_after(self, member: Member, earlier: Part | None) -> Part:
         """Return a member's part if the model that the job starts from had its patient in the `earlier` one."""
@@ -238,8 +244,10 @@ class Enrolment:
             if member is None or part == "unused":
                 continue
             counts["used"] += 1
-            for what, now, then in (("scans", case.image, member.image), ("labels", case.label, member.label)):
-                if self._pseudonym(now) != then:
+            scans = {self._pseudonym(case.image)}
+            labels = {self._label_fingerprint(case), self._pseudonym(case.label)}  # up to 0.4, without the case
+            for what, now, then in (("scans", scans, member.image), ("labels", labels, member.label)):
+                if then and then not in now:
                     _log.warning("case %s has other %s than at the job's start", case.name, what)
                     counts[what] += 1
         expected = sum(member.part in USED_PARTS and not member.has_left for member in members)

@@ -12,6 +12,9 @@ from typing import Protocol
 from fedward_protocol.plan.evaluation import Evaluation
 from fedward_protocol.scores.known_metrics import Direction, direction_of
 
+WITHHELD = "withheld_after_departure"
+"""A metric without cases, which a gateway sends instead of a split's exact scores once that has lost a patient."""
+
 
 class SiteMean(Protocol):
     """A metric at one site: its sum over cases, and their number."""

@@ -1,0 +1,47 @@
+"""The volumes and pods of a hospital's trainers. No command can look into them, so they are deleted whole."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+from dataclasses import dataclass
+
+from fedward_cli.cluster.approvals import SITE_JOBS
+from fedward_cli.cluster.kubectl import kubectl, listed, within
+from fedward_operator import conditions, naming, reasons
+
+_KINDS = "jobs.batch,persistentvolumeclaims"
+_DELETED_WITHIN = "180s"
+"""Longer than a trainer may take to stop."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrainerState:
+    """What the trainer of one job has left in the cluster.
+
+    Attributes:
+        job: the namespace and name at the hub.
+        has_ended: the job has completed, failed or been declined here, so no trainer needs the state.
+    """
+
+    site_job: str
+    job: str
+    job_uid: str
+    has_ended: bool
+
+    def delete(self, namespace: str | None) -> None:
+        """Delete the claim and the trainers' Jobs, and wait until they are gone."""
+        selector = f"{naming.LABEL_SITE_JOB}={self.site_job}"
+        kubectl(["delete", _KINDS, "-l", selector, f"--timeout={_DELETED_WITHIN}", *within(namespace)])
+
+
+def trainer_states(namespace: str | None, job_uids: Container[str]) -> Iterator[TrainerState]:
+    """Yield the states that are left of some jobs."""
+    objects = listed(kubectl, _KINDS, "-l", naming.LABEL_SITE_JOB, *within(namespace))
+    owners = {each["metadata"]["labels"][naming.LABEL_SITE_JOB] for each in objects}
+    for found in listed(kubectl, SITE_JOBS, *within(namespace)):
+        name, job = found["metadata"]["name"], found["spec"]["job"]
+        recorded = (found.get("status") or {}).get("conditions") or ()
+        verdict = (conditions.find(recorded, "Admitted") or {}).get("reason")
+        has_ended = conditions.find_outcome(recorded) is not None or verdict in (reasons.DECLINED, reasons.TERMS_ENDED)
+        if name in owners and job["uid"] in job_uids:
+            yield TrainerState(name, f"{job['namespace']}/{job['name']}", job["uid"], has_ended)

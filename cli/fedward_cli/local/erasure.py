@@ -1,0 +1,107 @@
+"""Find and erase what the folder of a local run holds of a patient."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from functools import cache, partial
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.cohorts import key_file
+from fedward_cli.local.continuation import EARLIER
+from fedward_cli.records import EXAMPLES, REPORT
+from fedward_node.gateway.audit import AuditLog
+from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.erasure import Holdings, StoredJob
+from fedward_node.trainer.erasure import copies_at_rest
+from fedward_protocol.datasets.erasure import LABEL_PAGE, Cause, Content, Copy, Selection
+from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+from fedward_protocol.files import write_file
+
+_NAMES_IN_LOGS = (r"\bcase (.+?) (?:cannot|has|needs|is) ", r"[\w.-]*\w", r"[\w-]+", r"[^\W_]+")
+"""Fedward's own way to name a case, and then the words of any other line, from the longest to the shortest."""
+_PICTURE = b"data:image/png"
+
+
+class SiteFiles:
+    """The files of one site in a run that has cohorts. Hold the folder's lock to erase any."""
+
+    def __init__(self, folder: Folder, site: str) -> None:
+        self._folder = folder
+        self._site = site
+        self._plan = folder.read_plan()
+        self._key = key_file(folder).read_bytes()
+        self._cohort = CohortStore(folder.gateway(site)).cohort(self._plan.job.uid)
+
+    def copies_of(self, pseudonyms: Collection[str]) -> list[Copy]:
+        """Return all copies of some patients."""
+        selection = Selection(self._key, self._cohort, pseudonyms)
+        copies = [*copies_at_rest(self._folder.trainer(self._site), selection), *self._beyond_the_trainer(selection)]
+        examples = self._folder.out / EXAMPLES / f"{self._site}.npz"
+        if "validation" in selection.parts and examples.exists():
+            copies += [Copy.whole(examples, Content.PICTURES), *_in_report(self._folder.out)]
+        return copies
+
+    def copies_of_departed(self) -> list[Copy]:
+        """Return the copies of those who opted out during the run, which the trainer could not reach."""
+        if not (departed := self._cohort.departed()):
+            return []
+        selection = Selection(self._key, self._cohort, departed, suspects_strangers=False)
+        # The page that is kept with the present model was drawn without them.
+        page = (self._plan.digest().hex(), LABEL_PAGE)
+        return [copy for copy in self._beyond_the_trainer(selection) if copy.path.parts[-2:] != page]
+
+    def erase(self, copies: Sequence[Copy], cause: Cause) -> None:
+        """Record the erasure in the site's audit log, and carry it out.
+
+        Raises:
+            RefusedError: AUDIT_FAILED; nothing was erased.
+        """
+        if copies:
+            with AuditLog(self._folder.audit(self._site), {"site": self._site}) as log:
+                StoredJob(self._plan.job, self._plan.data.dataset).erase(copies, cause, log.append)
+
+    def _beyond_the_trainer(self, selection: Selection) -> Iterator[Copy]:
+        folder, site = self._folder, self._site
+        holdings = Holdings(folder.gateway(site))
+        for stored in holdings.jobs():
+            yield from holdings.of_patients(stored, selection)
+        for earlier in sorted(folder.out.glob(f"{EARLIER}/rounds-*")):
+            yield from copies_at_rest(Folder(earlier).trainer(site), selection)
+            if "validation" in selection.parts:
+                yield from _in_report(earlier)
+        # Any word can be in a log, so only a name that the cohort has is searched there.
+        if selection.patients:
+            for process in (f"trainer-{site}", f"examples-{site}", f"baseline-{site}", "baseline-.central"):
+                yield from _in_log(folder.log(process), selection)
+
+
+def erase_departed(folder: Folder) -> None:
+    """Complete the erasure of the patients who opted out during a run. Its gateways must have stopped."""
+    for site in folder.read_plan().sites:
+        files = SiteFiles(folder, site)
+        files.erase(files.copies_of_departed(), Cause.OPT_OUT)
+
+
+def _in_report(out: Path) -> Iterator[Copy]:
+    """A report shows slices of validation cases. It is written again, with the examples that its folder still has."""
+    from fedward_cli.report import write_report
+
+    report = out / REPORT
+    if report.exists() and _PICTURE in report.read_bytes():
+        yield Copy(report, Content.PICTURES, partial(write_report, out))
+
+
+def _in_log(log: Path, selection: Selection) -> Iterator[Copy]:
+    has_name = cache(selection.has_name)
+
+    def names_patient(line: str) -> bool:
+        cases, *others = (re.findall(pattern, line) for pattern in _NAMES_IN_LOGS)
+        words = [word for found in others for word in found if not SHORT_NUMBER.fullmatch(word)]
+        return any(map(has_name, [*cases, *words]))
+
+    lines = log.read_bytes().splitlines(keepends=True) if log.exists() else []
+    kept = [line for line in lines if not names_patient(line.decode(errors="replace"))]
+    if len(kept) < len(lines):
+        yield Copy(log, Content.LOG_LINES, partial(write_file, log, b"".join(kept)))

@@ -1,0 +1,70 @@
+"""Within a job, the exact scores of a split leave for one set of patients only.
+
+Scores with and without a patient differ by that patient: 18 malignant cases before an opt-out and 17 after it are a
+diagnosis. Noisy scores need no such rule, because their ε covers a patient's absence.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+from dataclasses import dataclass
+from pathlib import Path
+
+from fedward_node.gateway.evaluations import Report
+from fedward_protocol.datasets.cohort import Cohort, Part
+from fedward_protocol.files import write_file
+from fedward_protocol.job_token import JobToken
+from fedward_protocol.scores.overall import WITHHELD
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class PartSize:
+    """What a cohort records about the size of one part.
+
+    Attributes:
+        patients: who have not left.
+        has_departures: whether any has left.
+        missing: cases of all parts that are deleted, unusable or held back.
+    """
+
+    patients: int
+    has_departures: bool
+    missing: int
+
+    @classmethod
+    def of(cls, cohort: Cohort, part: Part) -> PartSize:
+        has_departures = any(member.has_left and member.part == part for member in cohort.members)
+        return cls(cohort.patients(part), has_departures, cohort.changes.missing)
+
+
+class Departures:
+    """Stores the size that each split had when its exact scores first left."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "scored"
+
+    def hide(self, received: Report, leaving: Report, token: JobToken, part: Part, size: PartSize) -> None:
+        """Replace the scores in `leaving` by the mark `WITHHELD` unless they are of the same patients as the first.
+
+        It decides by the trainer's message, because whether `minCases` has left any score can depend on a class.
+        """
+        if not received.metrics and not received.summaries.histograms:
+            return
+        cases = max((each.cases for each in received.summaries.moments.values()), default=0)
+        record = self._folder / f"{hashlib.sha256(token.job.uid.encode()).hexdigest()[:32]}.{part}"
+        if not record.exists():
+            if size.patients:
+                write_file(record, json.dumps({"patients": size.patients, "missing": size.missing, "cases": cases}))
+            return
+        first = json.loads(record.read_text())
+        # The cohort does not record in which part a case is missing, so the number of scored cases decides.
+        may_differ = size.has_departures or size.missing != first["missing"]
+        if size.patients != first["patients"] or (may_differ and cases != first["cases"]):
+            _log.warning("the %s patients have changed, so their exact scores stay at the site", part)
+            leaving.ClearField("metrics")
+            leaving.ClearField("summaries")
+            leaving.metrics[WITHHELD].SetInParent()

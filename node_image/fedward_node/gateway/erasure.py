@@ -1,0 +1,127 @@
+"""Erase what a gateway's state holds of one patient, or of all once the hospital's period of retention has ended."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from functools import partial
+from pathlib import Path
+
+from pydantic import JsonValue
+
+from fedward_node.gateway.cohorts import CohortStore
+from fedward_node.gateway.model_store import ModelStore
+from fedward_protocol.datasets.erasure import LABEL_PAGE, Cause, Content, Copy, Selection
+from fedward_protocol.files import write_file
+from fedward_protocol.kept_models import CASES, Receipt, list_models
+from fedward_protocol.plan import JobIdentity
+
+Append = Callable[[str, Mapping[str, JsonValue]], None]
+
+
+@dataclass(frozen=True, slots=True)
+class StoredJob:
+    """A job of which the gateway has a cohort or a model. A local run with added rounds has several models."""
+
+    job: JobIdentity
+    dataset: str
+    receipts: list[Receipt] = field(default_factory=list)
+
+    def erase(self, copies: Sequence[Copy], cause: Cause, append: Append, **facts: JsonValue) -> None:
+        """Record the erasure of some copies, without saying whose they are, and then carry it out."""
+        about = {"job": f"{self.job.namespace}/{self.job.name}", "job_uid": self.job.uid, "dataset": self.dataset}
+        append("erased", {**about, "cause": cause, "files": len(copies), **facts})
+        for copy in copies:
+            copy.erase()
+
+
+class Holdings:
+    """What a gateway's state holds of single patients."""
+
+    def __init__(self, state: Path) -> None:
+        self._root_of_models = state / "models"
+        self._models = ModelStore(self._root_of_models)
+        self._cohorts = CohortStore(state)
+
+    def jobs(self) -> list[StoredJob]:
+        jobs = {record.job.uid: StoredJob(record.job, record.dataset) for record in self._cohorts.records()}
+        for receipt in list_models(self._root_of_models).models:
+            jobs.setdefault(receipt.job.uid, StoredJob(receipt.job, receipt.dataset)).receipts.append(receipt)
+        return list(jobs.values())
+
+    def of_patients(self, stored: StoredJob, selection: Selection) -> Iterator[Copy]:
+        """Yield a job's copies of the selected patients."""
+        yield from self._fingerprints(stored, selection.patients)
+        for receipt in stored.receipts:
+            table = self._models.path_of(receipt, CASES)
+            if table.exists() and (rest := selection.remove_from_table(table.read_bytes())) is not None:
+                yield from self._kept(receipt, CASES, Content.SCORES, rest)
+            if selection.patients:
+                yield from self._kept(receipt, LABEL_PAGE, Content.PICTURES)
+
+    def older_than(self, stored: StoredJob, limit: datetime) -> Iterator[Copy]:
+        """Yield a job's copies of all patients, as far as the job has not used them since `limit`."""
+        uid = stored.job.uid
+        if self._cohorts.record(uid) and self._cohorts.last_use(uid) < limit:
+            yield from self._fingerprints(stored, {member.patient for member in self._cohorts.cohort(uid).members})
+        for receipt in stored.receipts:
+            if receipt.received_at < limit:
+                yield from self._kept(receipt, CASES, Content.SCORES)
+                yield from self._kept(receipt, LABEL_PAGE, Content.PICTURES)
+
+    def _fingerprints(self, stored: StoredJob, patients: Collection[str]) -> Iterator[Copy]:
+        uid = stored.job.uid
+        if any(each.patient in patients and (each.image or each.label) for each in self._cohorts.cohort(uid).members):
+            erase = partial(self._cohorts.change_cohort, uid, lambda cohort: cohort.without_fingerprints(patients))
+            yield Copy(self._cohorts.file_of(uid), Content.FINGERPRINTS, erase)
+
+    def _kept(self, receipt: Receipt, name: str, content: Content, rest: bytes = b"") -> Iterator[Copy]:
+        if (path := self._models.path_of(receipt, name)).exists():
+            yield Copy(path, content, partial(self._models.rewrite, receipt, name, rest))
+
+
+class Retention:
+    """Applies the policy's `retentionDays`. The gateway stores them, so that they also hold for deleted jobs."""
+
+    def __init__(self, state: Path, append: Append) -> None:
+        self._path = state / "retention.json"
+        self._holdings = Holdings(state)
+        self._append = append
+
+    def set_days(self, days: JsonValue) -> None:
+        """Record and store the period if it has changed; None keeps everything."""
+        if days != self._days():
+            self._append("retention", {"days": days})
+            write_file(self._path, json.dumps(days))
+
+    def sweep(self, now: datetime) -> None:
+        """Erase what is older."""
+        if (days := self._days()) is None:
+            return
+        for stored in self._holdings.jobs():
+            if copies := list(self._holdings.older_than(stored, now - timedelta(days=days))):
+                stored.erase(copies, Cause.RETENTION, self._append)
+
+    def _days(self) -> int | None:
+        days: int | None = json.loads(self._path.read_text()) if self._path.exists() else None
+        return days
+
+
+class PendingRecords:
+    """Audit records of another process in the gateway's pod. The gateway stays the only writer of the log."""
+
+    def __init__(self, state: Path) -> None:
+        self._folder = state / "pending-records"
+
+    def append(self, event: str, facts: Mapping[str, JsonValue]) -> None:
+        """Store a record until the gateway has written it."""
+        write_file(self._folder / f"{uuid.uuid4()}.json", json.dumps([event, facts]))
+
+    def flush(self, append: Append) -> None:
+        """Move the records to the log. A crash may record one twice, but loses none."""
+        for path in sorted(self._folder.glob("*.json")):
+            append(*json.loads(path.read_text()))
+            path.unlink()

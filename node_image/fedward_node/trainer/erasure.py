@@ -1,0 +1,79 @@
+"""Find what a trainer's state folder holds of a patient."""
+
+from __future__ import annotations
+
+import gzip
+import zlib
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from fedward.scores import CaseScores
+from fedward_protocol.datasets.cohort import Cohort
+from fedward_protocol.datasets.enrolment import CohortFolder
+from fedward_protocol.datasets.erasure import LABEL_FOLDER, LABEL_PAGE, Content, Copy, Selection
+from fedward_protocol.files import write_file
+from fedward_protocol.kept_models import CASES
+from fedward_protocol.wire import federation_pb2 as pb
+
+
+def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
+    """Yield the scores and pictures of the selected patients. They can be erased while the program waits for a task."""
+    for path in sorted([*state.glob("scores/*/*"), *state.glob("**/program/scores.json")]):
+        yield from _in_scores(path, selection)
+    table = state / CASES
+    if table.exists() and (rest := selection.remove_from_table(table.read_bytes())) is not None:
+        yield Copy(table, Content.SCORES, partial(write_file, table, rest))
+    if selection.patients:
+        yield from _matching(state, Content.PICTURES, f"**/{LABEL_FOLDER}", LABEL_PAGE)
+        yield from _matching(state, Content.FEATURES, "*/alone/program/features.db*")
+    # These messages have not passed the gateway yet, so a cell of a histogram can be one case.
+    if "test" in selection.parts:
+        yield from _matching(state, Content.UNNAMED_SCORES, "*/tests/*")
+    if "validation" in selection.parts:
+        yield from _matching(state, Content.UNNAMED_SCORES, "*/evaluations/*")
+        for path in state.glob("*/updates/*.pb"):
+            yield from _in_update(path)
+
+
+def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
+    """Yield all copies in the state of a trainer that does not run. A running program renews its own features."""
+    yield from copies_of_results(state, selection)
+    if selection.patients:
+        yield from _matching(state, Content.FEATURES, "program/features.db*")
+    folder = CohortFolder.of_trainer(state)
+    for path in filter(Path.exists, (folder.fixed, folder.found)):
+        cohort = Cohort.parse(path.read_bytes())
+        if (rest := cohort.without_fingerprints(selection.patients)) != cohort:
+            yield Copy(path, Content.FINGERPRINTS, partial(write_file, path, rest.to_json()))
+
+
+def _matching(state: Path, content: Content, *patterns: str) -> list[Copy]:
+    return [Copy.whole(path, content) for pattern in patterns for path in sorted(state.glob(pattern))]
+
+
+def _in_scores(path: Path, selection: Selection) -> Iterator[Copy]:
+    is_compressed = path.suffix == ".gz"
+    try:
+        scores = CaseScores.from_json(gzip.decompress(path.read_bytes()) if is_compressed else path.read_bytes())
+    except (ValueError, TypeError, EOFError, zlib.error, gzip.BadGzipFile):
+        if selection.patients:  # what a crash has cut short may still name them
+            yield Copy.whole(path, Content.SCORES)
+        return
+    kept = [not selection.has_row(case, patient) for case, patient in zip(scores.cases, scores.patients, strict=True)]
+    if all(kept):
+        return
+    if is_compressed and any(kept):
+        rest = gzip.compress(scores.only(kept).to_json().encode(), compresslevel=1)
+        yield Copy(path, Content.SCORES, partial(write_file, path, rest))
+    else:
+        yield Copy.whole(path, Content.SCORES)
+
+
+def _in_update(path: Path) -> Iterator[Copy]:
+    """The update itself stays, because training its round again would spend privacy a second time."""
+    header = pb.UpdateHeader.FromString(path.read_bytes())
+    if header.report.HasField("summaries"):
+        header.report.ClearField("summaries")
+        header.report.ClearField("metrics")
+        yield Copy(path, Content.UNNAMED_SCORES, partial(write_file, path, header.SerializeToString()))

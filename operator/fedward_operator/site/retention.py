@@ -1,0 +1,39 @@
+"""Decide when a trainer's volume and pods are deleted. They hold prepared scans, and names in scores and logs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+
+from fedward_operator import conditions, reasons
+from fedward_operator.site.admission import Pending, Rejected
+from fedward_operator.site.decide import ObservedSiteJob, SiteJobStage
+from fedward_protocol.datasets.erasure import Cause
+
+_ENDINGS = {reasons.DECLINED: Cause.DECLINE, reasons.TERMS_ENDED: Cause.LAST_DAY}
+
+
+@dataclass(frozen=True, slots=True)
+class Expiry:
+    """Why a trainer's state is deleted, and in how many seconds."""
+
+    cause: Cause
+    seconds: float = 0.0
+
+
+def find_expiry(seen: ObservedSiteJob, stage: SiteJobStage, retention_days: int | None) -> Expiry | None:
+    """Return when the state of a SiteJob's trainer is deleted; None if it stays. Act before the status is written."""
+    recorded = seen.status.get("conditions") or ()
+    verdict = seen.verdict
+    admitted = conditions.find(recorded, "Admitted") or {}
+    # Only when it happens: an upgrade deletes nothing of the jobs that were declined before it.
+    if isinstance(verdict, Rejected) and verdict.reason in _ENDINGS and admitted.get("reason") != verdict.reason:
+        return Expiry(_ENDINGS[verdict.reason])
+    is_outside_window = isinstance(verdict, Pending) and verdict.reason == reasons.OUTSIDE_WINDOW
+    is_active = stage is SiteJobStage.RUNNING or (stage is SiteJobStage.WAITING and is_outside_window)
+    if retention_days is None or is_active:
+        return None
+    running = conditions.find(recorded, "Running") or {}
+    since = None if running.get("status") == "True" else conditions.read_time(running.get("lastTransitionTime"))
+    left = (since or seen.now) + timedelta(days=retention_days) - seen.now
+    return Expiry(Cause.RETENTION, max(left.total_seconds(), 0.0))

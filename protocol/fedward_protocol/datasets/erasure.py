@@ -1,0 +1,106 @@
+"""What the erasure of a patient has in common at trainer, gateway and command line: whom it means, and a copy."""
+
+from __future__ import annotations
+
+import csv
+import io
+import shutil
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+from pathlib import Path
+
+from fedward_protocol.datasets.cohort import Cohort, pseudonym
+from fedward_protocol.spreadsheets import copied_csv
+
+LABEL_PAGE = "labels.html"
+LABEL_FOLDER = "label-check"
+
+
+class Cause(StrEnum):
+    """Why something was erased, as the audit log's record `erased` has it."""
+
+    OPT_OUT = "opt-out"
+    REQUEST = "request"
+    DECLINE = "decline"
+    LAST_DAY = "last day"
+    RETENTION = "retention"
+
+
+class Content(StrEnum):
+    """What a copy holds of a patient."""
+
+    SCORES = "name, labels and scores"
+    UNNAMED_SCORES = "scores without a name"
+    FINGERPRINTS = "fingerprints of scans and labels"
+    PICTURES = "perhaps name and pictures"
+    FEATURES = "features of scans"
+    LOG_LINES = "name in log lines"
+
+
+@dataclass(frozen=True, slots=True)
+class Copy:
+    """A file or folder that holds something of a patient, and the function that takes the patient out of it."""
+
+    path: Path
+    content: Content
+    erase: Callable[[], object]
+
+    @classmethod
+    def whole(cls, path: Path, content: Content) -> Copy:
+        """Return a copy that is erased by deleting it."""
+        delete = partial(shutil.rmtree, path) if path.is_dir() else partial(path.unlink, missing_ok=True)
+        return cls(path, content, delete)
+
+
+class Selection:
+    """The patients who are erased from the files of one job.
+
+    Args:
+        key: of the pseudonyms.
+        cohort: the job's; it has no members if the job's program divides the cases itself.
+        pseudonyms: of the patients, or of one case of each.
+        suspects_strangers: a program may score its cases under other names than the cohort has. Such scores then count
+            as those of any selected patient who was held out.
+
+    Attributes:
+        patients: the pseudonyms of those who are in the cohort.
+        parts: for which the job has used them.
+    """
+
+    def __init__(
+        self, key: bytes, cohort: Cohort, pseudonyms: Collection[str], *, suspects_strangers: bool = True
+    ) -> None:
+        self.patients = cohort.patients_with(pseudonyms)
+        own = [member for member in cohort.members if member.patient in self.patients]
+        self.parts = {member.part for member in own}
+        self._key = key
+        self._cases = {member.case for member in own}
+        self._pseudonyms = {*pseudonyms, *self.patients, *self._cases}
+        self._all_cases = {member.case for member in cohort.members}
+        self._all_patients = {member.patient for member in cohort.members}
+        self._has_strangers = suspects_strangers and not self.parts.isdisjoint(("validation", "test"))
+
+    def has_name(self, name: str) -> bool:
+        """Return whether a selected patient, or one of their cases, has this name."""
+        return pseudonym(self._key, name) in self._pseudonyms
+
+    def has_row(self, case: str, patient: str) -> bool:
+        """Return whether the scores that are stored under these names are to be erased."""
+        of_case, of_patient = pseudonym(self._key, case), pseudonym(self._key, patient)
+        # Cases and patients are compared apart, because case 17 need not be one of patient 17.
+        if of_case in self._all_cases or of_patient in self._all_patients:
+            return of_case in self._cases or of_patient in self.patients
+        return self._has_strangers or not self._pseudonyms.isdisjoint((of_case, of_patient))
+
+    def remove_from_table(self, table: bytes) -> bytes | None:
+        """Return a table of single cases without their rows; None if it has none. What is no such table is emptied."""
+        text = table.decode("utf-8-sig", errors="replace")
+        try:
+            header, *rows = filter(None, csv.reader(io.StringIO(text, newline="")))
+            columns = (header.index("case"), header.index("patient"))
+            kept = [row for row in rows if not self.has_row(*(row[each].removeprefix("'") for each in columns))]
+        except (csv.Error, ValueError, IndexError):
+            return b"" if table and self.patients else None
+        return copied_csv([header, *kept]).encode("utf-8-sig") if len(kept) < len(rows) else None
