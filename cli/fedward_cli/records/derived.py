@@ -68,7 +68,9 @@ def _within_sites(scores: Sequence[Score], matrices: Mapping[Key, Confusion]) ->
 
 def _weighted_mean(aucs: Sequence[tuple[Score, int]]) -> Score:
     total = sum(pairs for _, pairs in aucs)
-    estimate = weighted_share([(Estimate(auc.value, auc.low, auc.high), pairs) for auc, pairs in aucs])
+    # With noise, the same fixed thresholds pull every site's AUC towards a half.
+    biases = [(auc.binning_error or 0) if auc.has_noise else 0 for auc, _ in aucs]
+    estimate = weighted_share([(Estimate(auc.value, auc.low, auc.high), pairs) for auc, pairs in aucs], biases)
     fields = {
         "site": "",
         "metric": WITHIN_SITES,

@@ -170,6 +170,8 @@ class Pool:
         is_counted = all(part.states_cases or part.metrics[name].count > 1 for part in parts)
         is_built_in = bool(self._regions)
         cases = sum(mean.count for mean in means) if is_counted or is_built_in else None
+        if is_built_in and any(part.summaries.moments and name not in part.summaries.moments for part in parts):
+            cases = None  # minCases has padded that site's count
         if len(parts) == 1:
             return self._score(site, metric, label, value=value, cases=cases)
         return self._score(site, name_of_mean(metric), label, statistic="mean of sites", value=value, cases=cases)

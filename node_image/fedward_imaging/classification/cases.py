@@ -85,8 +85,12 @@ def _load(
 ) -> Split[Example[T]]:
     """Divide each folder by itself. Only a baseline has several, whose names then need a prefix."""
     targets = plan.data.wanted_classes or {}
+    is_private = plan.training.differential_privacy is not None or plan.evaluation.noise is not None
     splits = [
-        load_checked_examples(each, plan.data, targets, plan.seed, check, is_external=is_external) for each in folders
+        load_checked_examples(
+            each, plan.data, targets, plan.seed, check, is_external=is_external, is_private=is_private
+        )
+        for each in folders
     ]
     if len(splits) == 1:
         return splits[0]
@@ -95,6 +99,7 @@ def _load(
         validation=_joined([split.validation for split in splits]),
         test=_joined([split.test for split in splits]),
         skipped=sum(split.skipped for split in splits),
+        unclassified={side: _joined([split.unclassified[side] for split in splits]) for side in splits[0].unclassified},
     )
 
 

@@ -16,7 +16,7 @@ import numpy as np
 
 from fedward_imaging.classification import head
 from fedward_imaging.classification.head import GRADIENT, MEAN, SQUARES, Tensors
-from fedward_imaging.classification.logistic import Classes, Floats, log_losses, residuals
+from fedward_imaging.classification.logistic import UNKNOWN, Classes, Floats, log_losses, residuals
 
 _ANCHOR = "solver.anchor"
 """The last point that was accepted."""
@@ -78,7 +78,8 @@ class ExactFit:
             loss += float(log_losses(logits, self._classes[rows], self._counts).sum())
         if round_number > 1:  # before that, the features are scaled by this site's statistics
             tensors[GRADIENT][...] = gradient / len(self._features)
-        return loss / len(self._features)
+        # A mean over all cases would show how many have no class: the first loss of each other one is known.
+        return loss / max(1, int((self._classes != UNKNOWN).any(axis=1).sum()))
 
     def _start(self, tensors: Tensors) -> None:
         """Submit the features' statistics, and clear what `model.initial` has left of another job's solver."""

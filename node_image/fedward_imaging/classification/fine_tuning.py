@@ -34,10 +34,12 @@ def fine_tune(
     plan: Plan,
     task: fedward.Task,
     precision: Precision | None = None,
+    counted_cases: int = 0,
 ) -> tuple[int, float]:
     """Train for a round, or until the task is stopped. On a CPU a rerun gives the same weights.
 
-    Pass the same `precision` in each round to keep its loss scale.
+    Pass the same `precision` in each round to keep its loss scale. An epoch has `counted_cases`, if they are
+    given, so that the number of steps shows no more than the site's number of cases.
 
     Returns:
         The number of steps that were not skipped, and their mean loss.
@@ -48,7 +50,7 @@ def fine_tune(
     training = plan.training
     precision = precision or Precision.of(network, training)
     device = precision.device
-    steps = task.steps or task.epochs * math.ceil(len(examples) / training.batch_size)
+    steps = task.steps or task.epochs * math.ceil((counted_cases or len(examples)) / training.batch_size)
     optimizer = _optimizer(network, training, task.learning_rate)
     stepper = Stepper(network, optimizer, precision, training, steps, _LARGEST_GRADIENT)
     random = generator(task.seed, "augmentation")

@@ -108,6 +108,8 @@ class Case:
         table: that table.
         aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
         is_blank: it has no mask, and the data set declares that such a scan shows no label.
+        has_other_class: it has a class that the job does not list.
+        is_counted: it is in a job's cohort and numbers of cases even if it has none of the job's classes.
     """
 
     name: str
@@ -122,6 +124,8 @@ class Case:
     aliases: tuple[str, ...] = ()
     table: Path | None = None
     is_blank: bool = False
+    has_other_class: bool = False
+    is_counted: bool = False
 
     @property
     def is_labelled(self) -> bool:

@@ -100,6 +100,7 @@ class Split(Generic[T]):
         test: empty without `data.testFraction`.
         names: for "validation" and "test", the name and the patient of each case.
         listed: the cases of all three splits.
+        unclassified: by side, the cases that are counted, but have none of the job's classes and are in no other list.
     """
 
     training: list[T]
@@ -110,6 +111,7 @@ class Split(Generic[T]):
     test: list[T] = field(default_factory=list)
     names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
     listed: Sequence[Listed[T]] = field(default=(), compare=False)
+    unclassified: dict[str, list[T]] = field(default_factory=dict, compare=False)
 
 
 def load(

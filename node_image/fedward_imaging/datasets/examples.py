@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import TEST, VALIDATION, Case, Checked, Folder, T
+from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder, T
 from fedward_imaging.datasets.dataset import Listed, Split, load_checked
 from fedward_imaging.datasets.discovery.classified import find_classified
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
@@ -15,6 +15,7 @@ from fedward_imaging.datasets.voxels.checks import check
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,8 +72,14 @@ def load_checked_examples(
     check_wanted: Callable[[Folder], list[Checked[T]]],
     *,
     is_external: bool,
+    is_private: bool = False,
 ) -> Split[Example[T]]:
-    """Load as `load_examples` does; `check_wanted` is as for `dataset.load_checked`."""
+    """Load as `load_examples` does; `check_wanted` is as for `dataset.load_checked`.
+
+    The job chooses the classes and the split, so a number of cases that left out other classes would show a diagnosis.
+    Such cases are therefore divided too. If the job `is_private`, so are the rows whose target is empty: a column such
+    as a tumour's grade is filled for one diagnosis only.
+    """
 
     def check_with_cases(wanted: Folder) -> list[Checked[tuple[Case, T]]]:
         found: list[Checked[Any]] = check_wanted(wanted)
@@ -83,20 +90,31 @@ def load_checked_examples(
         return [Example(case, patient, _positions(case, targets), kept) for (case, kept), patient in pairs]
 
     folder = find_classified(root, targets, data.format)
-    split = load_checked(folder, data, seed, check_with_cases, is_external=is_external)
-    patients = {side: [patient for _, patient in split.names.get(side, [])] for side in (VALIDATION, TEST)}
+    cases = [
+        replace(case, is_counted=case.has_other_class or (is_private and bool(case.lines))) for case in folder.cases
+    ]
+    split = load_checked(replace(folder, cases=tuple(cases)), data, seed, check_with_cases, is_external=is_external)
+    sides = {TRAINING: examples(split.training, split.patients)}
+    for side, prepared in ((VALIDATION, split.validation), (TEST, split.test)):
+        sides[side] = examples(prepared, [patient for _, patient in split.names.get(side, [])])
+    classified = {side: [each for each in own if each.case.classes] for side, own in sides.items()}
+    # A private job goes on, because this refusal would show that the only such patient is held out.
+    if not (classified[TRAINING] or is_external or is_private):
+        raise RefusedError(Reason.DATASET_EMPTY, "no training case has one of the job's classes; add labels or classes")
     return Split(
-        training=examples(split.training, split.patients),
-        validation=examples(split.validation, patients[VALIDATION]),
-        test=examples(split.test, patients[TEST]),
+        training=classified[TRAINING],
+        validation=classified[VALIDATION],
+        test=classified[TEST],
         skipped=split.skipped,
-        patients=split.patients,
+        patients=[each.patient for each in classified[TRAINING]],
         notices=split.notices,
-        names=split.names,
         listed=[
             Listed(each.folder, each.case, each.patient, each.split, examples([each.kept], [each.patient])[0])
             for each in split.listed
+            if each.case.classes
         ],
+        names={side: [(each.case.name, each.patient) for each in classified[side]] for side in split.names},
+        unclassified={side: [each for each in own if not each.case.classes] for side, own in sides.items()},
     )
 
 

@@ -72,7 +72,11 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
-    means |= {name: _with_count(leaving.metrics[name], rounded[name]) for name in names if name in rounded}
+    means |= {
+        name: _with_count(leaving.metrics[name], given.moments.get(name), rounded[name])
+        for name in names
+        if name in rounded
+    }
     _replace_scores(leaving, means, summaries)
 
 
@@ -119,8 +123,10 @@ def _mean(mean: pb.MeanMetric, moments: Moments | None, min_cases: int) -> pb.Me
     return pb.MeanMetric(sum=mean.sum, count=mean.count)
 
 
-def _with_count(mean: pb.MeanMetric, count: int) -> pb.MeanMetric:
-    return pb.MeanMetric(sum=mean.sum / mean.count * count, count=count)
+def _with_count(mean: pb.MeanMetric, moments: Moments | None, count: int) -> pb.MeanMetric:
+    """Return a mean with a padded count. Like the other scores in a report, it counts each patient once."""
+    value = moments.mean if moments is not None and moments.patients else mean.sum / mean.count
+    return pb.MeanMetric(sum=value * count, count=count)
 
 
 def _replace_scores(leaving: Report, means: Mapping[str, pb.MeanMetric], summaries: Summaries) -> None:

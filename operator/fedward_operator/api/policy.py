@@ -405,6 +405,16 @@ class SharedDataset(Resource):
     statistics: Statistics | None = Field(None, description="The summary from which model.auto configures jobs")
 
 
+class LastStatistics(Resource):
+    """The statistics that were last renewed, and the state of the dataset at that time."""
+
+    basis: str = Field(max_length=32, description="Digest of the volume, format and minCases")
+    packed: str = Field(max_length=16_384, description="The statistics, compressed")
+    patients: Count = Field(description="Usable patients")
+    opted_out: Count = Field(description="Patients whom the opt-outs left out")
+    held: bool = Field(description="Whether they are still shared, because too few patients have come or left since")
+
+
 class InspectedDataset(Resource):
     """Result of the inspection of a dataset."""
 
@@ -427,6 +437,7 @@ class InspectedDataset(Resource):
     )
     opt_outs: OptOutCheck | None = Field(None, description="How the opt-outs fit the cases; never shared")
     shared: SharedDataset | None = Field(None, description="Exactly what the hub receives; nothing if left out")
+    last_statistics: LastStatistics | None = Field(None, description="What decides when statistics are renewed")
     inspected_at: Timestamp | None = Field(None, description="Time of the last inspection")
     reason: CamelCase | None = Field(None, description="Why there is no current result")
     message: Sentence | None = Field(None, description="The reason in a sentence")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 import json
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -21,7 +21,7 @@ from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
 from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
-from fedward_operator.site.sharing import shared_of, within_terms
+from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
 
@@ -94,7 +94,7 @@ def decide(seen: ObservedDatasets) -> InspectionDecision:
         basis = basis_of(dataset, seen.inspect, seen.min_cases)
         job = jobs.pop(basis, None)
         step = _next_step(dataset, basis, job, seen)
-        steps.append(step)
+        steps.append(replace(step, result=_held(dataset, step.result, seen)))
         if step.is_due:
             due.append((step.result.inspected_at or "", dataset))
         if step.is_over and job is not None:
@@ -108,6 +108,12 @@ def decide(seen: ObservedDatasets) -> InspectionDecision:
         delete=tuple(delete),
         again_s=min((step.again_s for step in steps if step.again_s is not None), default=None),
     )
+
+
+def _held(dataset: Dataset, result: InspectedDataset, seen: ObservedDatasets) -> InspectedDataset:
+    before = seen.before.get(dataset.name)
+    last = before.last_statistics if before else None
+    return hold_statistics(result, last, basis_of(dataset, "", seen.min_cases), dataset.min_cases(seen.min_cases))
 
 
 def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: ObservedDatasets) -> _Step:
@@ -201,11 +207,21 @@ def _with_shared(spec: SitePolicySpec, results: Sequence[InspectedDataset]) -> t
     )
 
 
+def _unshared(results: Iterable[InspectedDataset]) -> Iterator[InspectedDataset]:
+    for each in results:
+        if not (each.shared and each.shared.statistics):
+            yield each.model_copy(update={"shared": None})
+        elif each.last_statistics:
+            yield InspectedDataset(name=each.name, basis=each.basis, last_statistics=each.last_statistics)
+
+
 def _warnings(results: Sequence[InspectedDataset], datasets: Sequence[Dataset]) -> Iterator[str]:
     requested = {dataset.name for dataset in datasets if dataset.share == "statistics"}
     for each in results:
         if each.warnings:
             yield f"{each.name}: {show_counts(each.warnings)}"
+        if each.last_statistics and each.last_statistics.held:
+            yield f"{each.name}: the hub keeps the earlier statistics until more patients have come or left"
         if each.name in requested and each.cases is not None and not (each.shared and each.shared.statistics):
             yield (
                 f"{each.name}: no statistics to share; they need at least minCases usable patients, a format other "
@@ -318,8 +334,7 @@ class PolicyReconciler:
         if policy is None:
             return None
         # A policy that is not in force shares nothing. Its statistics are computed again afterwards.
-        kept = (each for each in last_results(policy).values() if not (each.shared and each.shared.statistics))
-        results = tuple(each.model_copy(update={"shared": None}) for each in kept)
+        results = tuple(_unshared(last_results(policy).values()))
         again_s = None
         try:
             spec = SitePolicySpec.model_validate(policy.spec)

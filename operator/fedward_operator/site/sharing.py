@@ -6,10 +6,43 @@ import json
 from collections.abc import Mapping
 from datetime import datetime
 
-from fedward_operator.api.policy import Dataset, InspectedDataset, SharedDataset, SitePolicySpec
+from fedward_operator.api.policy import Dataset, InspectedDataset, LastStatistics, SharedDataset, SitePolicySpec
 from fedward_operator.api.site import PublishedDataset
-from fedward_protocol.datasets.inspection import pack_statistics
+from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.datasets.small_groups import is_small_group
+
+FEWEST_CHANGES_AFTER_DEPARTURE = 5
+"""Patients who must have come or left before statistics lose anybody, even without minCases."""
+
+
+def hold_statistics(
+    result: InspectedDataset, last: LastStatistics | None, basis: str, min_cases: int
+) -> InspectedDataset:
+    """Keep the last statistics while new ones would differ by a few patients, whose classes the difference would show.
+
+    Args:
+        result: of the latest inspection.
+        last: of the result before.
+        basis: identifies the dataset's settings. Asking for another inspection does not change it.
+        min_cases: the dataset's.
+    """
+    last = last if last is not None and last.basis == basis else None
+    statistics = result.shared.statistics if result.shared else None
+    if statistics is None or result.last_statistics is not None:
+        return result.model_copy(update={"last_statistics": last})
+    patients = result.patients or statistics.patients
+    opted_out = (result.opt_outs.patients if result.opt_outs else None) or 0
+    if last is not None:
+        left = max(0, opted_out - last.opted_out, last.patients - patients)
+        added = patients - last.patients + left
+        if is_small_group(left + added, max(min_cases, FEWEST_CHANGES_AFTER_DEPARTURE if left else 0)):
+            shared = SharedDataset(name=result.name, statistics=unpack_statistics(last.packed))
+            return result.model_copy(
+                update={"shared": shared, "last_statistics": last.model_copy(update={"held": True})}
+            )
+    packed = pack_statistics(statistics)
+    renewed = LastStatistics(basis=basis, packed=packed, patients=patients, opted_out=opted_out, held=False)
+    return result.model_copy(update={"last_statistics": renewed})
 
 
 def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> SharedDataset | None:
@@ -22,6 +55,9 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
     statistics = result.shared.statistics if result.shared else None
     if dataset.share == "counts" or statistics is None or statistics.patients < min_cases:
         return SharedDataset(name=dataset.name, cases=result.cases)
+    if result.last_statistics and result.last_statistics.held:
+        # Today's warnings, such as the number of empty label maps, would show the difference too.
+        return SharedDataset(name=dataset.name, cases=statistics.cases, statistics=statistics)
     counts = {problem.value: count for problem, count in (result.problems or {}).items()} | (result.warnings or {})
     counts = {code: count for code, count in counts.items() if code not in (result.small_groups or ())}
     warnings = {

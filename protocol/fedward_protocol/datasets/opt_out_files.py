@@ -10,7 +10,8 @@ FILE = "opt-out.txt"
 OPT_OUT = re.compile(r"opt(ed|ing)?[\W_]*out(?!put|come|lier|line|er)s?", re.IGNORECASE)
 """Anywhere in the name of a file or of its folders."""
 SIMILAR = re.compile(
-    r"withdrawn|withdrawals|consents?[\W_]*(withdr|revo)|(withdr|revo)[a-z]*[\W_]*consent|(?<![a-z])no[\W_]*consent"
+    r"withdrawn|withdrawal(?![\W_]*time)|objection|(?<![a-z])objected|dissent"
+    r"|consents?[\W_]*(withdr|revo)|(withdr|revo)[a-z]*[\W_]*consent|(?<![a-z])no[\W_]*consent"
     r"|widerspr(uch|üche|u\u0308che|ueche)|widerruf",
     re.IGNORECASE,
 )
@@ -36,12 +37,13 @@ def may_be_opt_out_list(path: str | PurePath) -> bool:
     return bool(is_similar or any(map(OPT_OUT.search, (name, *folders)))) and not _OF_TOOLS.fullmatch(name)
 
 
-def find_lists(root: Path, *, is_deep: bool = True) -> list[Path]:
+def find_lists(root: Path, *, is_deep: bool = True, endings: tuple[str, ...] = ()) -> list[Path]:
     """Return the files that may be lists, relative to the data set's folder. Hidden folders are not searched.
 
     Args:
         root: the data set's folder.
         is_deep: also search its sub-folders. One that cannot be opened is skipped, as its cases are.
+        endings: also return the files with these, whatever their names.
 
     Raises:
         OSError: the folder itself cannot be opened.
@@ -59,7 +61,10 @@ def find_lists(root: Path, *, is_deep: bool = True) -> list[Path]:
         visited.add((status.st_dev, status.st_ino))
         folders[:] = sorted(name for name in folders if is_deep and not name.startswith("."))
         relative = os.path.relpath(folder, root)
-        found += [Path(relative, name) for name in names if may_be_opt_out_list(f"{relative}{os.sep}{name}")]
+        for name in names:
+            has_ending = name.lower().endswith(endings) and not _OF_TOOLS.fullmatch(name)
+            if has_ending or may_be_opt_out_list(f"{relative}{os.sep}{name}"):
+                found.append(Path(relative, name))
     return sorted(found)
 
 

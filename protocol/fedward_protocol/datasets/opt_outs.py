@@ -10,8 +10,17 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
+from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
 from fedward_protocol.datasets.name_index import has_role, without_decimals
-from fedward_protocol.datasets.opt_out_files import DOCUMENTS, OPT_OUT, SIMILAR, TEXTS, find_lists, shown_name
+from fedward_protocol.datasets.opt_out_files import (
+    DOCUMENTS,
+    OPT_OUT,
+    SIMILAR,
+    TEXTS,
+    find_lists,
+    may_be_opt_out_list,
+    shown_name,
+)
 from fedward_protocol.datasets.opt_out_files import FILE as FILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.spreadsheets import decode_text, plain_cell
@@ -72,16 +81,26 @@ def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
         known: the `files` of an earlier reading. With them, the sub-folders are not searched again.
 
     Raises:
-        UnreadableOptOutsError: a file may be a list, and cannot be read as one.
+        UnreadableOptOutsError: a file may be a list, and cannot be read as one; or a table denies consent.
     """
     try:
-        found = find_lists(root, is_deep=known is None)
+        found = find_lists(root, is_deep=known is None, endings=TABLES)
     except OSError as error:
         detail = f"the data set's folder cannot be searched for {FILE} ({error.strerror}); check its permissions"
         raise UnreadableOptOutsError(detail) from error
-    files = sorted({*found, *(path for path in known or () if os.path.lexists(root / path))})
+    lists = set(filter(may_be_opt_out_list, found))
+    for path in found:
+        if path not in lists and (dissent := dissent_in_file(root / path)):
+            raise unconsented(path, dissent)
+    files = sorted({*lists, *(path for path in known or () if os.path.lexists(root / path))})
     lines = [line for path in files for line in _lines(shown_name(path), _text_of(root, path))]
     return OptOuts(tuple(lines), tuple(files))
+
+
+def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
+    """Return the error for a table that denies consent. An unusual file name is not shown: it may be a person's."""
+    is_usual = table.stem.lower() in ("labels", "patients", "participants", "metadata", "consent")
+    return UnreadableOptOutsError(f"{table.name if is_usual else f'a table *{table.suffix}'} {dissent}")
 
 
 def _text_of(root: Path, path: Path) -> str:

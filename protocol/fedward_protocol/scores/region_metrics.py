@@ -73,7 +73,15 @@ def revealing_metrics(
             # The mean over all regions minus the other regions would be the hidden ones.
             others = sorted(regions - hidden - {keep}, key=lambda name: (counts[name], name))
             found.add(others[0] if others else measure)
+        elif not hidden and len(regions) > 1 and (padded := regions.intersection(without_count)):
+            # The mean over all regions weights each by its true count, which one division would give.
+            found.add(measure if measure != keep else _second_region(regions, padded, counts))
     if any(name in AUXILIARY or name.startswith("dice_") for name in (*withheld, *without_count)):
         # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
         found |= counts.keys() & AUXILIARY
     return found
+
+
+def _second_region(regions: set[str], padded: set[str], counts: Mapping[str, int]) -> str:
+    """Return the rarest region but one whose count is padded."""
+    return min(regions - {min(padded)}, key=lambda name: (counts[name], name))

@@ -319,7 +319,8 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
     spelt = []
     for case in cases:
         names = {target: spellings[target].get(class_name(name)) for target, name in case.classes.items()}
-        spelt.append(replace(case, classes={target: name for target, name in names.items() if name}))
+        listed = {target: name for target, name in names.items() if name}
+        spelt.append(replace(case, classes=listed, has_other_class=len(listed) < len(names)))
     if not any(case.classes for case in spelt):
         detail = f"no scan has a class of {', '.join(wanted)}; fill in the column, or choose another target"
         raise RefusedError(Reason.LABEL_MISSING, detail)

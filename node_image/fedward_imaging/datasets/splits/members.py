@@ -10,9 +10,11 @@ from typing import Any, cast
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.splits.patients import case_patients
 from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate, Enrolment
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt, Matches
+from fedward_protocol.datasets.opt_outs import unconsented
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -27,6 +29,7 @@ def check_members(
     Raises:
         RefusedError: DATASET_EMPTY if no case is wanted.
     """
+    _check_consent_in_workbooks(folder)
     wanted = enrolment.wanted(_candidates(folder, data))
     if not any(wanted):
         unclear = next((each for each in enrolment.matches.objections() if each.held), None)
@@ -37,7 +40,8 @@ def check_members(
             "after the job began; restore the data, or start a new job"
         )
         raise RefusedError(Reason.DATASET_EMPTY, detail)
-    wanted = [each and not folder.is_unclassified(case) for case, each in zip(folder.cases, wanted, strict=True)]
+    counted = [case.is_counted or not folder.is_unclassified(case) for case in folder.cases]
+    wanted = [is_wanted and is_counted for is_wanted, is_counted in zip(wanted, counted, strict=True)]
     if not any(wanted):
         raise RefusedError(Reason.DATASET_EMPTY, "no case of the job has a class; restore the labels, or add some")
     checked = iter(check(replace(folder, cases=tuple(compress(folder.cases, wanted)))))
@@ -54,6 +58,7 @@ def match_opt_outs(folder: Folder, data: Data) -> Matches:
         UnreadableOptOutsError: a file may be a list, and cannot be read as one.
     """
     assert folder.root is not None
+    _check_consent_in_workbooks(folder)
     enrolment = Enrolment(folder.root, has_test=False, is_external=False)
     enrolment.wanted(_candidates(folder, data))
     return enrolment.matches
@@ -97,6 +102,14 @@ def place_members(
         for each, patient, side in zip(checked, patients, sides, strict=True)
     ]
     return ["" if part == "unused" else part for part in enrolment.place(candidates)]
+
+
+def _check_consent_in_workbooks(folder: Folder) -> None:
+    """Refuse a workbook in use that denies consent. Text tables are checked with the opt-outs, for every program."""
+    for table in folder.tables:
+        is_workbook = table.path.suffix.lower() not in TABLES
+        if is_workbook and (dissent := dissent_in([(row.line, row.cells) for row in (table.header, *table.rows)])):
+            raise unconsented(table.path, dissent)
 
 
 def _candidates(folder: Folder, data: Data) -> list[Candidate]:

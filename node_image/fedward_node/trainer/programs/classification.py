@@ -18,7 +18,7 @@ from fedward_imaging.classification.inference import FrozenFeatures, network_log
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
-from fedward_imaging.datasets.cases import VALIDATION
+from fedward_imaging.datasets.cases import TRAINING, VALIDATION
 from fedward_imaging.datasets.dataset import Split, patients_of
 from fedward_imaging.datasets.examples import Example
 from fedward_imaging.doubts.calibration import Calibration, describable
@@ -66,12 +66,13 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     device, threads = prepare_device()
     store = FeatureStore(job.state / "features.db", plan.digest())
     cases = load_features(job, plan, threads, FrozenFeatures(plan, find_weights(DINOV2_SMALL), device), store)
-    trainer = _HeadTrainer(plan, cases.training) if cases.training and plan.rounds.count else None
+    counted = _counted_for_training(cases)
+    trainer = _HeadTrainer(plan, counted) if counted and plan.rounds.count else None
 
     def score(examples: Sequence[Example[Features]]) -> fedward.Scores:
         return score_cases([head.logits_of(each.kept[None], tensors)[0] for each in examples], examples, plan)
 
-    samples = len({each.patient for each in cases.training}) if is_private else len(cases.training)
+    samples = len({each.patient for each in counted}) if is_private else len(counted)
     groups = CaseGroups(job, plan)
     described = describable(cases.listed, VALIDATION, job.min_cases)
     for task in _connect(tensors, cases, samples):
@@ -142,21 +143,29 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
 
     groups = CaseGroups(job, plan)
     calibration = Calibration(plan, cases.listed, lambda example: example.kept(), job.min_cases)
-    for task in _connect(network, cases, len(cases.training)):
+    counted = _counted_for_training(cases)
+    trained = cases.training or counted
+    for task in _connect(network, cases, len(counted)):
         task.load(network)
         if task.tests:
             task.submit_test(groups.add_to(score(cases.test, task)))
             continue
         metrics = score(cases.validation, task) if task.evaluates else None
-        steps, loss = fine_tune(network, cases.training, plan, task, precision) if task.trains else (0, np.nan)
+        steps, loss = fine_tune(network, trained, plan, task, precision, len(counted)) if task.trains else (0, np.nan)
         calibration.contribute(network, task)
         if not task.stopped:
-            task.submit(network, len(cases.training), metrics, steps=steps, loss=loss)
+            task.submit(network, len(counted), metrics, steps=steps, loss=loss)
+
+
+def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:
+    """Return the training cases, and those without a class of the job, which add nothing to a gradient."""
+    return [*cases.training, *cases.unclassified[TRAINING]]
 
 
 def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int) -> fedward.Federation:
+    validation = len(cases.validation) + len(cases.unclassified[VALIDATION])
     federation = fedward.connect(
-        model, training_cases=samples, validation_cases=len(cases.validation), skipped_cases=cases.skipped
+        model, training_cases=samples, validation_cases=validation, skipped_cases=cases.skipped
     )
     federation.test_cases = len(cases.test)
     return federation

@@ -45,17 +45,24 @@ def wilson_interval(share: float, count: float) -> Estimate:
     return Estimate(share, low, high)
 
 
-def weighted_share(shares: Sequence[tuple[Estimate, int]]) -> Estimate:
+def weighted_share(shares: Sequence[tuple[Estimate, int]], biases: Sequence[float] = ()) -> Estimate:
     """Return the weighted mean of independent shares, such as the sites' AUCs with their numbers of pairs.
 
     The interval combines theirs (MOVER; Zou and Donner, 2008). A share without one can be anything from 0 to 1.
+    `biases` are margins by which the intervals were widened for an error that all shares have in common. They do not
+    average out, so they are taken off first and added after combining.
     """
     total = sum(weight for _, weight in shares)
     value = sum(each.value * weight for each, weight in shares) / total
     if all(each.low is None for each, _ in shares):
         return Estimate(value)
-    below = math.hypot(*(weight * (each.value - (each.low or 0)) for each, weight in shares))
-    above = math.hypot(*(weight * ((1 if each.high is None else each.high) - each.value) for each, weight in shares))
+    shared, lower, upper = 0.0, [], []
+    for (each, weight), bias in zip(shares, biases or [0.0] * len(shares), strict=True):
+        shared += weight * bias
+        lower.append(weight * max(0.0, each.value - (each.low or 0) - bias))
+        upper.append(weight * max(0.0, (1 if each.high is None else each.high) - each.value - bias))
+    below = math.hypot(*lower) + shared
+    above = math.hypot(*upper) + shared
     return Estimate(value, max(0.0, value - below / total), min(1.0, value + above / total))
 
 

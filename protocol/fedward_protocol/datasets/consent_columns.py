@@ -1,0 +1,89 @@
+"""Find a column of a table by which some patient does not consent.
+
+Such a column stops the site, and is never followed: what an empty cell or a "2" means differs between hospitals.
+"""
+
+from __future__ import annotations
+
+import csv
+import io
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+from fedward_protocol.datasets import name_index
+from fedward_protocol.datasets.opt_out_files import FILE, OPT_OUT, SIMILAR
+from fedward_protocol.spreadsheets import decode_text, plain_cell
+
+TABLES = (".csv", ".tsv")
+
+Row = tuple[int, Sequence[str]]
+"""A line's number and its cells."""
+
+_AGREEMENT = re.compile(r"consent|einwillig|einverst|(?<![a-z])opt(ed)?[\W_]*in(?![a-z])", re.IGNORECASE)
+_REFUSAL = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|withdrew", re.IGNORECASE)
+_NEGATION = re.compile(r"refus|declin|denied|without|missing|(?<![a-z])(not|non|un|kein|ohne)", re.IGNORECASE)
+_YES = re.compile(
+    r"y(es)?|true|1([.,]0)?|x|ja?|wahr|given|granted|signed|obtained|consented"
+    r"|\d{1,4}[-./]\d\d?[-./]\d{1,4}([ T][\d:]+)?",
+    re.IGNORECASE,
+)
+_NO = re.compile(r"no?|none|false|0([.,]0)?|nein|falsch|-|", re.IGNORECASE)
+_ROLES = (name_index.PATIENT, name_index.CASE, name_index.FILE, name_index.UNSPECIFIC)
+_DELIMITERS = ",;\t|"
+_HEAD_NBYTES = 1 << 14
+_MOST_LINES_ABOVE_HEADER = 30
+
+
+def dissent_in_file(path: Path) -> str | None:
+    """Return `dissent_in` a text table. One that cannot be read gives no labels either, so it is skipped."""
+    try:
+        with path.open("rb") as file:
+            head = file.read(_HEAD_NBYTES).replace(b"\0", b"").decode(errors="replace")
+        if not (_AGREEMENT.search(head) or _REFUSAL.search(head)):
+            return None
+        text = decode_text(path.read_bytes())
+        # Commas within cells can outnumber the delimiter, so each is tried.
+        readers = [csv.reader(io.StringIO(text, newline=""), delimiter=each) for each in _DELIMITERS]
+        readings = [[(reader.line_num, cells) for cells in reader] for reader in readers]
+    except (OSError, UnicodeError, csv.Error):
+        return None
+    return dissent_in(max(readings, key=lambda rows: max(map(_rank_as_header, _top(rows)), default=())))
+
+
+def dissent_in(rows: Sequence[Row]) -> str | None:
+    """Return where a table does not plainly record consent, with the remedy; None if it has no such cell."""
+    first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
+    below = [
+        (line, cells) for line, cells in rows if line > first_line and any(map(plain_cell, cells)) and cells != header
+    ]
+    for column, heading in enumerate(header):
+        if (consenting := _answer_of_consent(heading)) is None:
+            continue
+        for line, cells in below:
+            if not consenting.fullmatch(plain_cell(cells[column]) if column < len(cells) else ""):
+                return (
+                    f"records consent in column {column + 1}, and line {line} does not give it; list the patients "
+                    f"without consent in {FILE} and remove the column, or rename it if it means something else"
+                )
+    return None
+
+
+def _top(rows: Sequence[Row]) -> list[Row]:
+    return [(line, cells) for line, cells in rows[:_MOST_LINES_ABOVE_HEADER] if sum(map(bool, cells)) > 1]
+
+
+def _rank_as_header(row: Row) -> tuple[int, ...]:
+    """Prefer a row that names patients or cases, and then an early and a wide one."""
+    line, cells = row
+    has_names = any(name_index.has_role(cell, role) for cell in cells for role in _ROLES)
+    return has_names, -line, len(cells)
+
+
+def _answer_of_consent(heading: str) -> re.Pattern[str] | None:
+    """Return what a patient who takes part has in a column; None if that is not about consent."""
+    if _REFUSAL.search(heading):
+        return _NO
+    if _AGREEMENT.search(heading):
+        return _NO if _NEGATION.search(heading) else _YES
+    return None
