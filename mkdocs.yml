@@ -45,6 +45,7 @@ nav:
       - Threat model: threat-model.md
       - Privacy: privacy.md
       - Review and approve jobs: approving.md
+      - Withdrawal and retention: retention.md
   - Reference:
       - Glossary: glossary.md
       - Custom resources: reference/resources.md

@@ -30,10 +30,12 @@ class Finding:
 
 @dataclass(slots=True)
 class SiteData:
-    """The result of a survey; `statistics` lacks the sites without usable data."""
+    """The result of a survey; `statistics` lacks the sites without usable data, and only `usable` has test cases."""
 
     statistics: dict[str, Statistics] = field(default_factory=dict)
     findings: list[Finding] = field(default_factory=list)
+    usable: dict[str, tuple[int, int]] = field(default_factory=dict)
+    """The numbers of cases and of patients."""
 
     def targets(self) -> list[str]:
         """Return those of all sites. A column that lists findings has become a target for each."""

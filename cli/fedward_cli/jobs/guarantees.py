@@ -34,7 +34,7 @@ def privacy_warnings(job: JobFile, plan: Plan, found: SiteData | None) -> list[s
 
 
 def _accounts(job: JobFile, plan: Plan, found: SiteData | None) -> dict[str, Account]:
-    patients = {site: each.patients for site, each in found.statistics.items()} if found else {}
+    patients = {site: count for site, (_, count) in found.usable.items()} if found else {}
     policies = {site: policy.spec for site, policy in job.policies.items()}
     return {
         site: account_of(plan, site, policies.get(site), image=job.job.spec.image, patients=patients.get(site))

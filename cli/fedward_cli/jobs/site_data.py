@@ -71,6 +71,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         found.findings += _findings(site, surveyed.notices, "affected")
         if surveyed.statistics:
             found.statistics[site] = surveyed.statistics
+            found.usable[site] = (surveyed.inspection.complete, surveyed.patients)
             brightness[site] = surveyed.brightness
     for each in [*compare_sites(found.statistics, list(found.targets())), *compare_patterns(brightness)]:
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)

@@ -8,7 +8,7 @@ from fedward_cli.privacy.account import Account
 from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
 from fedward_cli.tasks import commands_of
 from fedward_protocol.privacy import shared_noise
-from fedward_protocol.privacy.loss import Loss
+from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON, Loss
 
 _SHARED = {"counts": "the data set's daily count", "statistics": "the data set's daily statistics"}
 
@@ -113,7 +113,7 @@ def risks(account: Account) -> Iterator[str]:
             "leaves. Have it read before you approve."
         )
     if account.sends_scores and account.held_out is None:
-        remedy = "" if account.is_foreign else ", only evaluation.noise (in a policy: privacy.evaluation.maxEpsilon)"
+        remedy = "" if account.is_foreign else ", only evaluation.noise (in a policy: maxEpsilon with a patientBudget)"
         facts = "diagnosis and subgroups" if account.sends_subgroups else "diagnosis"
         change = "one opt-out, or in their subgroups" if account.sends_subgroups else "one opt-out"
         yield (
@@ -127,6 +127,23 @@ def risks(account: Account) -> Iterator[str]:
         yield "The job starts from supplied weights. Fedward cannot check them, and no ε covers what they have learnt."
     if account.sends_updates:
         yield from _risks_of_other_sites(account)
+
+
+def large_epsilons(account: Account) -> Iterator[str]:
+    """Yield a warning if a loss that counts as a protection is printed with a further ε that does not."""
+    losses = [account.whole_site, account.training, account.held_out if account.sends_scores else None]
+    meaningful = [loss for loss in losses if loss and loss.is_meaningful]
+    further = [("for a changed diagnosis", loss.of_change) for loss in meaningful]
+    privacy = account.privacy
+    for loss, budget in ((account.whole_site, privacy.budget), (account.training, privacy.patient_budget)):
+        if loss and loss.is_meaningful and loss.of_repeats:
+            most = min(loss.of_repeats, budget.epsilon) if budget else loss.of_repeats
+            further.append(("if the hub repeats rounds", most))
+    if account.protects_training and shared_noise.settings_of(account.plan):
+        further.append(("if all other sites collude", shared_noise.epsilon_alone(account.plan)))
+    large = [f"{epsilon:.3g} {when}" for when, epsilon in further if epsilon and epsilon > MEANINGFUL_EPSILON]
+    if large:
+        yield f"ε is {_joined(list(dict.fromkeys(large)))}. Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
 
 
 def task_cautions(account: Account) -> list[str]:

@@ -9,7 +9,6 @@ from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import plural
-from fedward_protocol.plan import Study
 
 _NOT_KNOWN = "unknown"
 
@@ -72,7 +71,7 @@ def study_section(result: Result, board: list[SplitScores], settings: Mapping[st
     if "study.ethics" not in settings:
         missing.append("The ethics approval.")
     return StudySection(
-        statement=[(name, settings.get(f"study.{name}", absent)) for name in Study.model_fields],
+        statement=[(name, settings.get(f"study.{name}", absent)) for name in ("title", "purpose", "contact", "ethics")],
         flow=_flow(result, board),
         notes=list(_notes(result, board)),
         missing=missing,

@@ -7,7 +7,18 @@ from collections.abc import Iterator
 
 from fedward_cli.privacy.account import Account
 from fedward_cli.study.subject import Subject
-from fedward_protocol.privacy.loss import MEANINGFUL_DELTA
+from fedward_protocol.privacy.loss import MEANINGFUL_DELTA, MEANINGFUL_EPSILON
+
+
+def total(subject: Subject) -> str:
+    """Return what all jobs so far have spent of the data set, whether or not a budget limits that."""
+    spent = subject.spent
+    if spent is None:
+        return "What other jobs have revealed adds to this. Their total ε is not known here; your gateway records it."
+    if math.isinf(spent.patients) and not spent.updates:
+        return "Jobs have already sent updates of this data set without noise, so their total ε has no limit."
+    amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{spent.patients:.3g}"
+    return f"All jobs on this data set have spent a total of ε = {amount} so far. No ε counts scores without noise."
 
 
 def remaining(subject: Subject) -> Iterator[str]:
@@ -18,18 +29,34 @@ def remaining(subject: Subject) -> Iterator[str]:
     if privacy.budget:
         yield _left("your budget", privacy.budget.epsilon, spent.updates if spent else 0, is_known=spent is not None)
     if privacy.patient_budget:
-        total = privacy.patient_budget.epsilon
-        yield _left("your patients' budget", total, spent.patients if spent else 0, is_known=spent is not None)
+        limit = privacy.patient_budget.epsilon
+        yield _left("your patients' budget", limit, spent.patients if spent else 0, is_known=spent is not None)
     others = subject.policy.same_patients(subject.plan.data.dataset)
     if others and (privacy.budget or privacy.patient_budget):
         yield f"jobs on {', '.join(others)} spend the same budget"
 
 
-def _left(name: str, total: float, spent: float | None, *, is_known: bool) -> str:
+def _left(name: str, limit: float, spent: float | None, *, is_known: bool) -> str:
     if not is_known:
-        return f"{name} is {total:g}, and what is left of it is not known"
-    left = 0 if spent is None else max(total - spent, 0)  # updates without a guarantee have spent all
-    return f"{left:.3g} of {name} of {total:g} is left"
+        return f"{name} is {limit:g}, and what is left of it is not known"
+    left = 0 if spent is None else max(limit - spent, 0)  # updates without a guarantee have spent all
+    return f"{left:.3g} of {name} of {limit:g} is left"
+
+
+def unlimited_sums(subject: Subject, account: Account) -> Iterator[str]:
+    """Yield where the ε of several jobs add up to more than that of this one suggests."""
+    if account.privacy.limits_only_single_jobs:
+        yield (
+            "Your policy limits the ε of each job (maxEpsilon), but not their sum, so repeated jobs can average the "
+            "noise away. Set privacy.patientBudget."
+        )
+    own = max((each.epsilon or 0 for each in (account.training, account.held_out) if each), default=0)
+    earlier = subject.spent.patients if subject.spent else 0
+    if 0 < earlier < math.inf and earlier + own > MEANINGFUL_EPSILON:
+        yield (
+            f"With this job, the total ε of the data set can reach {earlier + own:.3g}. "
+            f"Above {MEANINGFUL_EPSILON:g}, it is no guarantee."
+        )
 
 
 def problems(subject: Subject, account: Account) -> Iterator[str]:

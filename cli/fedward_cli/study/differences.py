@@ -44,7 +44,7 @@ _HARMLESS = (
     "rounds.graceS",
     "rounds.patience",
     "seed",
-    "study*",
+    *(f"study.{name}" for name in ("title", "purpose", "contact", "ethics")),
     "transport*",
 )
 _SAFER_IF_LOWER = (

@@ -72,7 +72,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
 
 
 def _groups(min_cases: int, counted: str) -> str:
-    return f"exact; of {min_cases} or more {counted}" if min_cases > 1 else "none"
+    return f"no noise; of {min_cases} or more {counted}" if min_cases > 1 else "none"
 
 
 def _noisy_scores(account: Account) -> Iterator[Leaving]:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.report.rendering import render
+from fedward_cli.study.first_sheet import DISCLAIMER
 from fedward_cli.study.review import Review, Row
 
 _WIDTH = 100
@@ -31,11 +32,22 @@ def visible(code: str) -> str:
     )
 
 
-def as_text(review: Review, *, is_short: bool = False) -> str:
-    """Return the review for a terminal; the short form is what `approve` shows."""
+def first_sheet_as_text(review: Review) -> str:
+    """Return the sheet that is signed."""
     lines = [plain(f"{review.job} at {review.site}: {review.state}")]
-    lines += ["", textwrap.fill(plain(review.guarantee), _WIDTH)]
+    for heading, text in review.opening:
+        lines += ["", heading, textwrap.fill(plain(text), _WIDTH, initial_indent="  ", subsequent_indent="  ")]
     lines += ["", "The researcher's own statement, which Fedward cannot check", *_rows(review.statement)]
+    lines += ["", "What it means for your patients", *_rows(review.for_patients)]
+    if review.open_points:
+        lines += ["", "Before you sign", *_bullets(review.open_points)]
+    return "\n".join([*lines, "", DISCLAIMER])
+
+
+def as_text(review: Review, *, is_short: bool = False) -> str:
+    """Return both sheets for a terminal; `approve` shows a short form of the second."""
+    lines = [first_sheet_as_text(review), "", " Second sheet: technical detail ".center(_WIDTH, "-")]
+    lines += ["", textwrap.fill(plain(review.guarantee), _WIDTH)]
     facts = [row for row in review.facts if not is_short or row[0] in _IN_SHORT_FORM]
     lines += ["", "What the job does here", *_rows(facts), "", "What leaves the hospital"]
     for each in review.leaving[:1] if is_short else review.leaving:
@@ -51,9 +63,9 @@ def as_text(review: Review, *, is_short: bool = False) -> str:
 
 
 def as_html(reviews: Sequence[Review]) -> str:
-    """Return a page without scripts or links. Printed, each review fills one sheet, and the code follows."""
+    """Return a page without scripts or links. Printed, each review fills two sheets, and the code follows."""
     today = datetime.now(UTC).date()
-    return render("review.html", reviews=reviews, today=today, plain=plain, visible=visible)
+    return render("review.html", reviews=reviews, today=today, plain=plain, visible=visible, disclaimer=DISCLAIMER)
 
 
 def write_code(review: Review, folder: Path) -> None:

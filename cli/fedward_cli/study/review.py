@@ -8,16 +8,16 @@ from datetime import timedelta
 
 from fedward_cli.privacy import claims
 from fedward_cli.privacy.account import Account, account_of
-from fedward_cli.study import budgets
+from fedward_cli.study import budgets, first_sheet
 from fedward_cli.study.differences import Comparison, compare
 from fedward_cli.study.leaving import Leaving, what_leaves
 from fedward_cli.study.subject import Subject
 from fedward_cli.tasks import commands_of
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
-from fedward_protocol.plan import Plan, Study
+from fedward_protocol.plan import Plan
 from fedward_protocol.privacy.utility import filter_warning, learning_warning
 
-Row = tuple[str, str]
+Row = first_sheet.Row
 
 _NEVER_LEAVES = "Scans, label files, names of patients and files, and log lines do not leave"
 _MOST_LISTED = 6
@@ -35,6 +35,9 @@ class Review:
         warnings: the gravest first.
         appendix: the whole of the lists that `facts` cuts short.
         code: the researcher's files by path.
+        opening: the three statements with which the first sheet begins.
+        for_patients: the first sheet's account of protection and retention.
+        open_points: what to settle before signing.
     """
 
     job: str
@@ -49,14 +52,15 @@ class Review:
     warnings: Sequence[str]
     appendix: Sequence[Row]
     code: Mapping[str, str]
+    opening: Sequence[Row] = ()
+    for_patients: Sequence[Row] = ()
+    open_points: Sequence[str] = ()
 
 
 def review(subject: Subject) -> Review:
     plan = subject.plan
     patients = subject.inspected.patients if subject.inspected else None
     account = account_of(plan, subject.site, subject.policy, image=subject.image, patients=patients)
-    study = plan.study or Study()
-    statement = {"Title": study.title, "Purpose": study.purpose, "Contact": study.contact, "Ethics": study.ethics}
     lists = {"Other sites": [site for site in plan.sites if site != subject.site]}
     facts = {
         "Asked by": f'the group "{plan.job.namespace}" of the federation {plan.federation}',
@@ -70,20 +74,38 @@ def review(subject: Subject) -> Review:
     if compared := compare(subject):
         lists["Other differences"] = compared.others
         facts["Differences"] = _differences(compared)
+    warnings = list(_warnings(subject, account, compared))
     return Review(
         job=f"{plan.job.namespace}/{plan.job.name}",
         site=subject.site,
         state=subject.state,
         digest=subject.digest,
         guarantee=claims.guarantee(account),
-        statement=[(name, text or "not stated") for name, text in statement.items()],
+        statement=first_sheet.statement(plan.study),
         facts=list(facts.items()),
         leaving=list(what_leaves(account)),
         stays=_stays(account),
-        warnings=list(_warnings(subject, account, compared)),
+        warnings=warnings,
         appendix=[(name, "; ".join(whole)) for name, whole in lists.items() if len(whole) > _MOST_LISTED],
         code=_code(plan),
+        opening=first_sheet.opening(account),
+        for_patients=[("Data", _data(subject)), *first_sheet.for_patients(subject, account)],
+        open_points=list(_open_points(subject, account, len(warnings))),
     )
+
+
+def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[str]:
+    if subject.objection:
+        yield "Your policy rejects this job, so it will not run."
+    yield from _gaps_in_statement(subject.plan)
+    yield from budgets.unlimited_sums(subject, account)
+    if warnings:
+        yield f"Have your IT staff explain the warnings on the second sheet ({warnings})."
+
+
+def _gaps_in_statement(plan: Plan) -> Iterator[str]:
+    if missing := [name.lower() for name, text in first_sheet.statement(plan.study) if text == first_sheet.NOT_STATED]:
+        yield f"The researcher's statement lacks: {', '.join(missing)}."
 
 
 def _code(plan: Plan) -> dict[str, str]:
@@ -174,6 +196,8 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
     if subject.objection:
         yield f"Your policy rejects this job: {subject.objection}."
     yield from claims.risks(account)
+    yield from claims.large_epsilons(account)
+    yield from budgets.unlimited_sums(subject, account)
     if compared and compared.weakenings:
         yield f"It may protect less than {compared.job}, which you approved; see Differences."
     if subject.policy is None:
@@ -191,9 +215,7 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
     yield from budgets.problems(subject, account)
     if account.sends_updates:
         yield from _warnings_about_learning(subject, account)
-    study = plan.study or Study()
-    if missing := [name for name in ("purpose", "contact", "ethics") if not getattr(study, name)]:
-        yield f"The researcher's statement lacks: {', '.join(missing)}."
+    yield from _gaps_in_statement(plan)
 
 
 def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str]:

@@ -126,8 +126,8 @@ def _counted(job: JobFile, plan: Plan) -> dict[str, InspectedDataset]:
         with suppress(InputError):
             found = survey_sites(job, lambda _: None)
     return {
-        site: InspectedDataset(name=plan.data.dataset, basis="0" * 32, complete=each.cases, patients=each.patients)
-        for site, each in (found.statistics if found else {}).items()
+        site: InspectedDataset(name=plan.data.dataset, basis="0" * 32, complete=cases, patients=patients)
+        for site, (cases, patients) in (found.usable if found else {}).items()
     }
 
 
@@ -174,7 +174,7 @@ def _read_policy(namespace: str, dataset: str, run: Kubectl) -> tuple[SitePolicy
 
 
 def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.Spent | None:
-    if policy is None or not (policy.privacy.budget or policy.privacy.patient_budget):
+    if policy is None:
         return None
     try:
         return gateway.spent(namespace, dataset, policy.privacy.budget, policy.same_patients(dataset))

@@ -106,6 +106,11 @@ class Privacy(Resource):
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
 
+    @property
+    def limits_only_single_jobs(self) -> bool:
+        """Whether the ε of each job's scores is limited, and their sum is not."""
+        return self.evaluation is not None and self.evaluation.max_epsilon is not None and self.patient_budget is None
+
 
 class DatasetPrivacy(Resource):
     """The fields of the policy's privacy, for one dataset. They have no defaults, which would replace the policy's."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import grpc
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pydantic import JsonValue
+from pydantic.alias_generators import to_camel
 
 from fedward_operator import conditions, reasons
 from fedward_operator.api.policy import SharedDataset, SitePolicySpec
@@ -212,7 +213,7 @@ def _statement(plan: str) -> Iterator[tuple[str, str]]:
     """Yield the researcher's statement, also of a plan that this release cannot run."""
     try:
         study = json.loads(plan).get("study") or {}
-        texts = {name: study.get(name) for name in Study.model_fields}
+        texts = {name: study.get(name) for name in map(to_camel, Study.model_fields)}
     except (ValueError, AttributeError, RecursionError):
         return
     yield from ((name, text[:1000]) for name, text in texts.items() if isinstance(text, str))

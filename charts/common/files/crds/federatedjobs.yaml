@@ -396,6 +396,26 @@ spec:
                     type: string
                     description: The ethics committee and its reference number
                     maxLength: 200
+                  controller:
+                    type: string
+                    description: The organisation that is responsible for the processing
+                    maxLength: 300
+                  hubOperator:
+                    type: string
+                    description: The organisation that runs the hub, and its country
+                    maxLength: 300
+                  recipients:
+                    type: string
+                    description: Legal names and countries of all who get the model or scores, now or later
+                    maxLength: 1000
+                  legalBasis:
+                    type: string
+                    description: The legal basis of the processing
+                    maxLength: 300
+                  retention:
+                    type: string
+                    description: How long hub, tracking server and recipients keep updates, scores and models
+                    maxLength: 300
               seed:
                 type: integer
                 description: Random seed

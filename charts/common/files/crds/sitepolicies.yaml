@@ -613,6 +613,12 @@ spec:
                 type: boolean
                 description: Keep the scores of single cases with each model. They name cases, are stored on the gateway's
                   volume, and are not sent to the hub. A change restarts running trainers
+              retentionDays:
+                type: integer
+                description: Days after a job last ran here, after which its trainer's volume, its scores of single cases
+                  and its cohort's fingerprints are erased; also of earlier jobs. No limit if left out
+                minimum: 1
+                maximum: 36500
               privacy:
                 type: object
                 description: Protection of every update
@@ -1296,6 +1302,37 @@ spec:
                                           description: Cases that have it; left out if that would reveal a small group
                                           minimum: 0
                                           maximum: 10000000
+                    lastStatistics:
+                      type: object
+                      description: What decides when statistics are renewed
+                      required:
+                      - basis
+                      - packed
+                      - patients
+                      - optedOut
+                      - held
+                      properties:
+                        basis:
+                          type: string
+                          description: Digest of the volume, format and minCases
+                          maxLength: 32
+                        packed:
+                          type: string
+                          description: The statistics, compressed
+                          maxLength: 16384
+                        patients:
+                          type: integer
+                          description: Usable patients
+                          minimum: 0
+                          maximum: 10000000
+                        optedOut:
+                          type: integer
+                          description: Patients whom the opt-outs left out
+                          minimum: 0
+                          maximum: 10000000
+                        held:
+                          type: boolean
+                          description: Whether they are still shared, because too few patients have come or left since
                     inspectedAt:
                       type: string
                       description: Time of the last inspection

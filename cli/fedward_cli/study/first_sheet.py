@@ -1,0 +1,186 @@
+"""The first sheet of a review, for a reader who is no engineer. It derives from the same `Account` as the second."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+
+from fedward_cli.privacy.account import Account
+from fedward_cli.study import budgets
+from fedward_cli.study.subject import Subject
+from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
+from fedward_protocol.kept_models import DEFAULT_KEEP
+from fedward_protocol.plan import Study
+from fedward_protocol.privacy import shared_noise
+from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON, Loss
+
+Row = tuple[str, str]
+
+NOT_STATED = "NOT STATED"
+DISCLAIMER = "This page is no legal advice, and does not say that the study complies with any law."
+
+_SHARED = {"counts": "its number of cases", "statistics": "statistics, such as the number of cases of each diagnosis"}
+_NEARLY_CERTAIN = 0.999
+
+
+def opening(account: Account) -> list[Row]:
+    """Return the three statements with which a review begins."""
+    return [
+        ("Who receives what", " ".join(_recipients(account))),
+        ("The worst that could follow", " ".join(_worst_case(account))),
+        ("What you can undo", " ".join(_undoing(account))),
+    ]
+
+
+def statement(study: Study | None) -> list[Row]:
+    """Return the researcher's own words, with a mark for each that is missing."""
+    study = study or Study()
+    rows = {
+        "Title": study.title,
+        "Purpose": study.purpose,
+        "Contact": study.contact,
+        "Ethics": study.ethics,
+        "Controller": study.controller,
+        "Hub operator": study.hub_operator,
+        "Recipients": study.recipients,
+        "Legal basis": study.legal_basis,
+        "Retention": study.retention,
+    }
+    return [(name, (text or "").strip() or NOT_STATED) for name, text in rows.items()]
+
+
+def for_patients(subject: Subject, account: Account) -> list[Row]:
+    """Return how well a patient is protected, and how long anything is kept."""
+    return [
+        ("Noise", " ".join(_noise(account))),
+        ("Other jobs", budgets.total(subject)),
+        ("Kept here", " ".join(_kept_here(subject, account))),
+        (
+            "Kept outside",
+            "The hub keeps models and scores until the researcher deletes the job. Recipients can keep and pass on "
+            'their copies. Only the promise under "Retention" limits this, and Fedward cannot enforce it.',
+        ),
+    ]
+
+
+def _recipients(account: Account) -> Iterator[str]:
+    sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
+    if account.sends_scores:
+        groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""
+        sent.append(f"how well the model does on your patients (scores{groups})")
+    listed = f"{', '.join(sent)}, and numbers of cases" if sent else "numbers of cases"
+    yield f"The study's central server (the hub) receives {listed}."
+    if account.share in _SHARED:
+        yield f"Of the data set it also receives {_SHARED[account.share]}."
+    masked = ", but updates only summed over hospitals" if account.sends_updates and account.allowance.is_masked else ""
+    yield f"The hub's operator and the researcher can see these{masked}."
+    if account.sends_updates:
+        others = len(account.plan.sites) - 1
+        hospitals = f" and {others} other hospital{'s' * (others > 1)}" if others else ""
+        yield f"They{hospitals} get the trained model. Treat updates and model as personal data."
+    if account.is_foreign:
+        yield "Scans and names are meant to stay here, but Fedward cannot ensure that for this job."
+    else:
+        yield "No scans or names are sent."
+
+
+def _worst_case(account: Account) -> Iterator[str]:
+    if account.is_foreign:
+        yield "The researcher's own program runs on your data. Its author could hide scans, names and diagnoses in what"
+        yield "is sent, and Fedward would not notice. Have the program read before you sign."
+        return
+    if _has_exposed_updates(account):
+        yield "Whoever gets updates or the model could find out that a patient took part, and their diagnosis."
+        yield "At worst they could rebuild parts of a scan."
+    if _has_exposed_scores(account):
+        yield "The researcher or the hub's operator could learn one patient's diagnosis from the scores."
+    if losses := _protections(account):
+        if any((loss.of_change or math.inf) > MEANINGFUL_EPSILON for loss in losses):
+            yield "Despite added noise, a recipient could become nearly certain of one patient's diagnosis."
+        else:
+            yield 'A recipient could make a better guess at one patient\'s diagnosis, within the limit under "Noise".'
+    if account.sends_updates or account.sends_scores:
+        yield "This takes a deliberate attempt."
+        yield "To put a name to it, they need other knowledge, such as that patient's scan."
+    yield "Numbers of cases have no noise, and can show that somebody has joined or withdrawn."
+
+
+def _has_exposed_updates(account: Account) -> bool:
+    return account.sends_updates and not (account.protects_training or account.protects_site)
+
+
+def _has_exposed_scores(account: Account) -> bool:
+    return account.sends_scores and not account.protects_held_out
+
+
+def _protections(account: Account) -> list[Loss]:
+    """Return the losses that are guarantees: of the updates, and of the scores."""
+    of_site = account.whole_site if account.protects_site else None
+    of_updates = account.training if account.protects_training else of_site
+    of_scores = account.held_out if account.protects_held_out and account.sends_scores else None
+    return [loss for loss in (of_updates, of_scores) if loss is not None]
+
+
+def _undoing(account: Account) -> Iterator[str]:
+    yield "You can stop the job at any time."
+    if account.plan.model.bundle:
+        yield "This job ignores your list of withdrawals: stop it, and remove the patient's files."
+    else:
+        yield f"If a patient withdraws, your staff list them in {OPT_OUT_FILE}."
+        yield "One command then erases their scans, names and results from Fedward's files at your hospital."
+        if account.is_foreign:
+            yield "The researcher's program could ignore that list."
+        else:
+            yield "The job stops using them from its next round of training."
+    yield "Nothing that was sent can be recalled, and a withdrawal does not change a model that has been trained."
+
+
+def _noise(account: Account) -> Iterator[str]:
+    losses = _protections(account)
+    if not losses:
+        if account.is_foreign and (account.training or account.held_out):
+            yield "The researcher's program claims to hide single patients by random noise, which Fedward cannot check."
+        elif account.training or account.held_out or account.whole_site:
+            yield "Random noise is added, but is not known to be enough to hide a single patient."
+        else:
+            yield "No random noise that is known to hide single patients is added."
+        yield "So there is no limit (called ε, epsilon) on what can be learnt about one."
+        return
+    epsilon = max(loss.epsilon or math.inf for loss in losses)
+    of_change = max(loss.of_change or math.inf for loss in losses)
+    covered = ["updates"] if account.sends_updates and not _has_exposed_updates(account) else []
+    covered += ["scores"] if account.sends_scores and not _has_exposed_scores(account) else []
+    yield f"Random noise limits what the {' and '.join(covered)} reveal, and covers nothing else."
+    yield f"The limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
+    yield f"Somebody who is 50 % sure that a patient took part can become {certainty(epsilon)} sure."
+    yield f"Between two diagnoses, they can go from 50 % to {certainty(of_change)}."
+    yield "This is for an attacker who knows all other patients."
+    yield f"The limit can fail with a chance (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
+    if account.protects_training and shared_noise.settings_of(account.plan):
+        yield "It holds only if the other hospitals add their part of the noise."
+    if account.sends_exact_vote or account.scores_exact_layers:
+        yield "A part of them has no noise; see the second sheet."
+
+
+def certainty(epsilon: float) -> str:
+    """Return how sure an attacker can become who starts from even odds, rounded up: e^ε / (1 + e^ε)."""
+    share = 1 / (1 + math.exp(-epsilon))
+    return "over 99.9 %" if share > _NEARLY_CERTAIN else f"at most {math.ceil(1000 * share) / 10:g} %"
+
+
+def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
+    policy = subject.policy
+    if policy is None:
+        yield "Not known, because the hospital's policy decides it."
+        return
+    dataset = policy.dataset(subject.plan.data.dataset)
+    last_day = f", and after {dataset.until} at the latest" if dataset and dataset.until else ""
+    when = "when you stop the job" if account.is_foreign else "when the job completes or you stop it"
+    yield f"Working copies of scans are deleted {when}{last_day}."
+    if days := policy.retention_days:
+        yield f"Named results and coded diagnoses are erased {days} day{'s' * (days > 1)} after the job last ran."
+    else:
+        yield "Named results and coded diagnoses have NO TIME LIMIT; your policy can set one (retentionDays)."
+    if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
+        yield f"The model stays while it is among your latest {models}."
+    yield "The log of what was sent, and a list of who took part under pseudonyms, stay for good."
