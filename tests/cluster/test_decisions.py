@@ -39,7 +39,8 @@ def start_gateway(federation, tmp_path):
 
 def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gateway, tmp_path):
     terms = {"approval": "manual", "namespaces": [federation.namespace], "until": "2999-12-31"}
-    north = federation.invite("north", POLICY | {"datasets": [POLICY["datasets"][0] | terms]})
+    storage = {"stateVolume": {"size": "1Gi"}, "retentionDays": 30}
+    north = federation.invite("north", POLICY | storage | {"datasets": [POLICY["datasets"][0] | terms]})
     hospital = federation.hospital
     (port,) = free_ports(1)
     federation.start_hub()
@@ -68,8 +69,17 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
     start_gateway(north, port)  # the refusal has waited for it
     assert "EK 12/26" in as_ann("approve", "--yes")
     wait_until("a trainer", lambda: jobs(hospital, north))
+    claims = f"/api/v1/namespaces/{north}/persistentvolumeclaims?labelSelector=fedward.io/site-job"
+
+    def kept_claims():
+        return [
+            each for each in hospital.request("GET", claims)["items"] if "deletionTimestamp" not in each["metadata"]
+        ]
+
+    wait_until("its claim", kept_claims)
     assert "Withdrew" in as_ann("decline")
     wait_until("no trainer", lambda: jobs(hospital, north), is_it=lambda left: not left)
+    assert not kept_claims()
 
     def decisions():
         return [
@@ -78,3 +88,9 @@ def test_decisions_reach_the_researcher_and_the_audit_log(federation, start_gate
 
     expected = [("declined", "ann"), ("approved", "ann"), ("withdrawn", "ann")]
     wait_until("the decisions are recorded", decisions, is_it=lambda found: found == expected)
+
+    def recorded(event, fact):
+        return [each["facts"][fact] for each in read_records(tmp_path / "audit") if each["event"] == event]
+
+    assert wait_until("the erasure is recorded", lambda: recorded("erased", "cause")) == ["decline"]
+    assert recorded("retention", "days") == [30]

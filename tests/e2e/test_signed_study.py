@@ -5,14 +5,15 @@ import shutil
 
 import numpy as np
 import pytest
-from hack.federation.installation import RESEARCH, ended, pods
+from hack.federation.installation import RESEARCH, ended, pods, volume
 from hack.kube.waiting import wait_until
 from tests.process import cohort_program
 from tests.process.cohort_program import add_patients
-from tests.process.test_signed_study import LEAVING, training_patients
+from tests.process.test_signed_study import ANY_PATIENT, LEAVING, files_naming, training_patients
 
 from fedward_cli.records import read_result
 from fedward_node.gateway.audit import read_records
+from fedward_operator import naming
 from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.e2e
@@ -93,6 +94,32 @@ def test_a_job_completes_without_scoring_a_trained_patient(federation, data, tmp
     assert "1 opted out; 40 new cases not used" in (tmp_path / "north/summary.html").read_text()
     at_south = [each["event"] for each in read_records(tmp_path / "south") if name in each["facts"].get("job", "")]
     assert at_south == ["declined"]
+    end_study_at_north(federation, name)
+
+
+def end_study_at_north(federation, name):
+    """Decline the completed job, and erase one of its patients at the gateway."""
+    hospital = federation.hospital
+    site_job = naming.site_job(name, RESEARCH)
+    claims = (naming.state(site_job), "fedward-gateway-state", "fedward-gateway-audit")
+    trainer, gateway, log = (volume(hospital, "north", claim) for claim in claims)
+    named = {path.name for path in files_naming(trainer, ANY_PATIENT)}
+    assert {"cases.csv", cohort_program.PREPARED} <= named
+
+    federation.fedward(hospital, "decline", name, "-n", "north")
+    left = ("get", "pvc,jobs,pods", "-n", "north", "-l", f"{naming.LABEL_SITE_JOB}={site_job}", "-o", "name")
+    wait_until("the trainer's objects are deleted", lambda: hospital.kubectl(*left).split(), is_it=lambda it: not it)
+    wait_until("its volume is deleted", lambda: not trainer.exists())
+    assert files_naming(gateway, ANY_PATIENT) + files_naming(log, ANY_PATIENT) == []
+
+    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north")
+    assert "erased: fingerprints" in federation.fedward(hospital, *ask, "--erase")
+
+    def causes():
+        erasures = [each["facts"] for each in read_records(log) if each["event"] == "erased"]
+        return {each["cause"] for each in erasures if each["job"] == f"{RESEARCH}/{name}"}
+
+    wait_until("the erasures are recorded", causes, is_it=lambda found: found == {"opt-out", "decline", "request"})
 
 
 def is_running(pod):

@@ -11,6 +11,8 @@ import numpy as np
 import fedward
 
 MOST_PATIENTS = 300
+PREPARED = "prepared-scans.txt"
+"""In the program's state folder. It stands for a cache of scans, which only the deletion of the volume removes."""
 
 
 def add_patients(data, numbers):
@@ -22,7 +24,7 @@ def add_patients(data, numbers):
 def score(model, cases):
     trained = [float(model["trained"][int(case.stem)] != 0) for case in cases]
     names = [case.stem for case in cases]
-    return fedward.per_case({"trained": trained}, cases=names, patients=names)
+    return fedward.per_case({"trained": trained}, cases=names, patients=[f"patient-{name}" for name in names])
 
 
 def main():
@@ -30,6 +32,7 @@ def main():
     federation = fedward.connect(model)
     cases = sorted(federation.data.glob("patients/*.txt"))
     split = federation.split(cases, [f"patient-{case.stem}" for case in cases])
+    (fedward.job().state / PREPARED).write_text("".join(f"patient-{case.stem}\n" for case in split.training))
     for task in federation:
         task.load(model)
         if task.tests:

@@ -1,10 +1,14 @@
 """One run whose data change: a patient opts out in round 2, and patients are added before it is continued."""
 
 import csv
+import gzip
+import re
 import shutil
 import subprocess
 import sys
 from collections import Counter
+from contextlib import suppress
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -24,6 +28,7 @@ pytestmark = pytest.mark.process
 
 FEDWARD = (sys.executable, "-m", "fedward_cli.main")
 RUN = (*FEDWARD, "run", cohort_program.__file__, "--site=north=north", "--test-fraction=0.2", "--out=out")
+ANY_PATIENT = r"patient-\d"
 STAYS_OR_NAMES_THE_JOB = {"token", "job", "job_uid", "attempt", "dataset", "plan", "aggregator", "round", "model"}
 CHOSEN_BY_THE_GATEWAY = {"split", "nbytes", "nbytes_in", "filters", "meaningful", "terms"}
 
@@ -36,6 +41,16 @@ def training_patients(count):
 
 
 LEAVING = min(training_patients(20))
+
+
+def files_naming(root, pattern):
+    found = []
+    for path in filter(Path.is_file, root.rglob("*")):
+        with suppress(FileNotFoundError):  # a running gateway has removed a temporary file
+            content = gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
+            if re.search(pattern.encode(), content):
+                found.append(path)
+    return found
 
 
 def fedward(root, *arguments):
@@ -75,6 +90,8 @@ def test_the_cohort_stays_and_an_opt_out_counts_from_the_next_round(study):
     result = read_result(folder.out)
     assert {(each.split, each.value, each.cases) for each in result.scores} == {("validation", 0, 4), ("test", 0, 4)}
     assert "40 new cases wait for the next job" in [each.detail for each in result.problems]
+    assert {"cases.csv", cohort_program.PREPARED} <= {path.name for path in files_naming(folder.run, ANY_PATIENT)}
+    assert not files_naming(folder.gateway("north"), ANY_PATIENT)
 
 
 def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):

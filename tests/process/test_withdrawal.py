@@ -1,6 +1,5 @@
 """A real classifier: one patient opts out before a run is continued, and another is erased afterwards."""
 
-import gzip
 import re
 import shutil
 from fnmatch import fnmatch
@@ -11,6 +10,7 @@ import pytest
 import yaml
 from PIL import Image
 from tests.process.in_process import fedward
+from tests.process.test_signed_study import files_naming
 from tests.unit.imaging.classification.factories import published_backbone
 
 from fedward_cli.folders.run import Folder
@@ -60,13 +60,6 @@ def write_study(root):
         for kind, name, spec in (("FederatedJob", "lesions", job), ("SitePolicy", "north", policy))
     ]
     (root / "job.yaml").write_text(yaml.safe_dump_all(documents))
-
-
-def files_naming(root, name):
-    def content(path):
-        return gzip.decompress(path.read_bytes()) if path.suffix == ".gz" else path.read_bytes()
-
-    return [path for path in root.rglob("*") if path.is_file() and name.encode() in content(path)]
 
 
 def fingerprints(folder, patient):

@@ -23,10 +23,6 @@ _SEND_LOG = (
 """Not a module, so that it works in the gateway of every release."""
 
 
-class OldGatewayError(ClusterError):
-    """The gateway's release does not have a question."""
-
-
 @dataclass(frozen=True, slots=True)
 class Spent:
     """The ε that a data set has spent. After an update without a guarantee, these are None and infinite."""
@@ -87,7 +83,7 @@ def ask(namespace: str | None, *question: str, given: str | None = None) -> Any:
         return json.loads(kubectl([verb, *(["--stdin"] if given else []), *arguments], given))
     except ClusterError as error:
         if "invalid choice" in str(error):
-            raise OldGatewayError("this gateway's release cannot find or erase copies; upgrade the site") from error
+            raise ClusterError("this gateway's release cannot find or erase copies; upgrade the site") from error
         if "No module named" in str(error):
             raise ClusterError("this gateway's release keeps no cohorts; upgrade the site's chart") from error
         raise

@@ -10,7 +10,7 @@ from typing import Any
 
 from fedward_cli.cluster import gateway
 from fedward_cli.cluster.approvals import user_name
-from fedward_cli.cluster.kubectl import ForbiddenError, kubectl
+from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
@@ -86,7 +86,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False) ->
     try:
         found = ask_for_copies()
         states = list(trainer_states(namespace, {use.record.job.uid for use in uses}))
-    except (gateway.OldGatewayError, ForbiddenError) as error:
+    except ClusterError as error:
         if erase:
             raise
         answer.obstacles.append(f"the copies are not listed: {error}")

@@ -24,7 +24,9 @@ if sys.argv[1] == "exec":
     command = sys.argv[sys.argv.index("--") + 2 :]
     moved = [each.replace("/audit", f"{here}/audit").replace("/state", f"{here}/state") for each in command]
     os.execv(sys.executable, [sys.executable, *moved])
-if "--ignore-not-found" not in sys.argv or sys.argv[2] == "secret":
+if sys.argv[1] == "delete":
+    (here / "deleted").write_text(" ".join(sys.argv[2:]))
+elif "--ignore-not-found" not in sys.argv or sys.argv[2] == "secret":
     print((here / sys.argv[2]).read_text())
 """
 KEY = b"k" * 32
@@ -93,3 +95,19 @@ def test_a_patient_is_found_by_any_of_their_cases(pod, command):
     store.write_cohort(job.uid, Cohort(key_id(KEY), members))
     for name in ("P1", "P1_b"):
         assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
+
+
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs_it(pod, command, has_ended):
+    store, job = CohortStore(pod / "state"), plan_for().job
+    store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+    member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), "training", label="a" * 16)
+    store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
+    status = {"conditions": [{"type": "Completed", "status": str(has_ended)}]}
+    answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()) | {"status": status})
+    answer(pod, "jobs.batch,persistentvolumeclaims", {"metadata": {"labels": {"fedward.io/site-job": "brain-1"}}})
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    command("audit", "patient", "P1", "--erase", code=0 if has_ended else 1)
+
+    assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (has_ended, "")

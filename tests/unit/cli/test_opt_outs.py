@@ -1,8 +1,12 @@
 """An opt-out takes its patient out, or is reported before anything is trained."""
 
+from contextlib import nullcontext
+
 import numpy as np
+import openpyxl
 import pytest
 from PIL import Image
+from tests.unit.imaging.datasets import classified_sites
 from tests.unit.operator.site import test_inspection as operator
 
 from fedward_cli.data.split import split_dataset
@@ -255,3 +259,35 @@ def test_an_inspection_fails_on_a_list_that_it_cannot_read(north, tmp_path, monk
     result = inspected(north, layout, tmp_path / "report")
     assert (result.reason, result.cases) == ("OptOutsUnreadable", None)
     assert result.message.startswith("opt-out.docx may hold opt-outs")
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "stops"),
+    [
+        ("labels.csv", "patient,consent\nP1,yes\nP2,no", True),
+        ("labels.csv", "patient,consent\nP1,yes\nP2,", True),
+        ("labels.csv", "patient,opt_out\nP1,no\nP2,yes", True),
+        ("labels.csv", "patient,consent refused\nP1,yes", True),
+        ("meta/Doe.csv", "Export, March\nPatient;Einwilligung\nP1;ja\nP2;nein", True),
+        ("participants.tsv", "participant_id\twithdrawn_on\nP1\t\nP2\t2026-03-04", True),
+        ("withdrawal.txt", "P2", True),
+        ("objections.txt", "P2", True),
+        ("labels.csv", "patient,consent,consent_date,opt_out\nP1,Yes,2026-03-04,\nP2,1,4.3.26,no\n\n", False),
+        ("labels.csv", "patient,withdrawal_time,note\nP1,7,consent given\nP2,9,", False),
+    ],
+)
+def test_a_table_that_denies_consent_stops_the_site(tmp_path, name, text, stops):
+    (tmp_path / name).parent.mkdir(exist_ok=True)
+    (tmp_path / name).write_text(text)
+    with pytest.raises(RefusedError, match=r"^(?!.*(P2|Doe)).*opt-out\.txt") if stops else nullcontext():
+        assert not read_opt_outs(tmp_path).lines
+
+
+def test_a_workbook_of_labels_that_denies_consent_stops_the_site(tmp_path):
+    classified_sites.pictures(tmp_path, ["a.png", "b.png"])
+    book = openpyxl.Workbook()
+    for row in (("image", "diagnosis", "consent"), ("a.png", "benign", True), ("b.png", "malignant", False)):
+        book.active.append(row)
+    book.save(tmp_path / "labels.xlsx")
+    with pytest.raises(RefusedError, match="column 3, and line 3"):
+        survey(tmp_path, targets={"diagnosis": ()})

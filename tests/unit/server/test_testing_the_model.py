@@ -5,6 +5,7 @@ from tests.unit.server.metrics.simulated_job import SimulatedJob
 
 from fedward_protocol.plan import Data, Evaluation, Model, Target
 from fedward_protocol.scores.estimates.histograms import histograms
+from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
 from fedward_server import events
 from fedward_server.decide import Wait, decide
@@ -70,3 +71,12 @@ def test_an_absent_external_site_delays_the_end_only_until_the_deadline():
     job.record(events.SiteTested, site="north", round=3, evaluation=b"")
     assert decide(job.state, {"east": 0}, job.now) == Wait(opened + 110)
     assert decide(job.state, {"east": 0}, opened + 110).event == events.JobCompleted(at=opened + 110, missing=("east",))
+
+
+def test_scores_with_and_without_a_site_that_has_lost_a_patient_are_not_compared():
+    job = SimulatedJob().start()
+    for east, north in (({"dice": (1, 1)}, 0.4), ({WITHHELD: (0, 0)}, 0.6), ({WITHHELD: (0, 0)}, 0.5)):
+        job.submit("east", east)
+        job.submit("north", {"dice": (north, 1)})
+        job.close()
+    assert (job.state.best.round, job.state.best_score) == (1, 0.6)

@@ -188,3 +188,15 @@ async def test_a_count_does_not_reveal_the_few_patients_who_lack_a_label(
     left = hub.headers[0].report
     assert left.metrics["dice_tumour"] == pb.MeanMetric(sum=0.75 * count, count=count)
     assert ("dice_tumour" in left.summaries.moments) == has_sums
+
+
+async def test_a_padded_count_does_not_follow_from_the_mean_of_all_regions(site):
+    site.plan = site.plan.model_copy(update={"evaluation": Evaluation(metric="dice")})
+    patients = [0, 0, 0, *range(1, 20)]
+    values = dict.fromkeys(("dice", "dice_organ", "hd95", "hd95_organ"), [1.0] * 22)
+    values |= dict.fromkeys(("dice_tumour", "hd95_tumour"), [1.0] * 3 + [0.0] * 17)
+    means = {name: pb.MeanMetric(sum=sum(each), count=len(each)) for name, each in values.items()}
+    moments = {name: summarise(each, patients[: len(each)]) for name, each in values.items()}
+    left = await leaving(site, Summaries(moments), asked=False, test=False, means=means, min_cases=5)
+    assert set(left.metrics) == {"dice", "dice_tumour", "hd95_organ", "hd95_tumour"}
+    assert left.metrics["dice_tumour"].sum / 22 == pytest.approx(1 / 18)  # by patient, and not 3 of 20 cases

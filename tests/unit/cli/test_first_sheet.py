@@ -1,0 +1,67 @@
+"""The sheet that a data-protection officer signs promises no more than the technical one."""
+
+import math
+import re
+
+import pytest
+from tests.unit.cli.test_guarantees import head
+from tests.unit.cli.test_review import script, subject
+from tests.unit.operator.site.conftest import plan_for, policy
+
+from fedward_cli.cluster.gateway import Spent
+from fedward_cli.study.pages import as_html
+from fedward_cli.study.review import review
+from fedward_protocol.plan import Study
+
+
+def private(epsilon):
+    return head({"targetEpsilon": epsilon}, evaluation={"noise": {"epsilon": epsilon}, "metric": "auc", "every": 20})
+
+
+@pytest.mark.parametrize(
+    ("plan", "dangers"),
+    [
+        (head(), ["parts of a scan", "from the scores"]),
+        (head({"targetEpsilon": 1, "delta": 0.9}), ["parts of a scan", "from the scores"]),
+        (head({"targetEpsilon": 1}), ["from the scores", "better guess"]),
+        (private(1), ["better guess"]),
+        (private(8), ["nearly certain"]),
+        (plan_for(model=script()), ["hide scans"]),
+    ],
+)
+def test_the_worst_case_follows_from_what_protects_the_job(plan, dangers):
+    found = review(subject(plan))
+    receives, worst, undo = (text for _, text in found.opening)
+    assert re.findall("parts of a scan|from the scores|better guess|nearly certain|hide scans", worst) == dangers
+    assert ("No scans" in receives) == ("sends no scans" in found.guarantee)
+    assert "does not change a model" in undo
+
+
+def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
+    # The odds grow by e = 2.718, which is 73.11 %, and for a changed diagnosis by about e^2.15.
+    noise = dict(review(subject(private(1))).for_patients)["Noise"]
+    assert [float(each) for each in re.findall(r"at most ([\d.]+) %", noise)] == pytest.approx([73.2, 89.6], abs=0.15)
+
+
+@pytest.mark.parametrize("budget", [None, {"epsilon": 8, "delta": 1e-4}])
+def test_a_limit_for_single_jobs_and_each_large_epsilon_get_a_warning(budget):
+    found = review(subject(private(8), policy(privacy={"evaluation": {"maxEpsilon": 8}, "patientBudget": budget})))
+    warnings = " ".join(found.warnings)
+    assert "19.1 for a changed diagnosis" in warnings
+    assert ("13.2 if the hub" in warnings) == ("not their sum" in " ".join(found.open_points)) == (budget is None)
+
+
+@pytest.mark.parametrize(
+    ("spent", "text"), [(Spent(None, 16), "ε = 16"), (Spent(None, math.inf), "no limit"), (None, "not known")]
+)
+def test_the_total_is_shown_without_a_budget(spent, text):
+    assert text in dict(review(subject(private(8), spent=spent)).for_patients)["Other jobs"]
+
+
+def test_what_the_study_does_not_state_is_marked_above_the_signature():
+    study = Study(
+        title="Lesions", purpose="Research", contact="Office", ethics="EK 1", controller="North", retention=" "
+    )
+    found = review(subject(plan_for(study=study), policy(retentionDays=90), digest="a" * 64))
+    first, _ = as_html([found]).split("Signature")
+    assert (first.count("NOT STATED"), "90 days" in first, found.guarantee in first) == (4, True, False)
