@@ -14,7 +14,7 @@ def total(subject: Subject) -> str:
     """Return what all jobs so far have spent of the data set, whether or not a budget limits that."""
     spent = subject.spent
     if spent is None:
-        return "What other jobs have revealed adds to this. Their total ε is not known here; your gateway records it."
+        return "What other jobs on this data set reveal adds to this. Their total ε is not known to this page."
     if math.isinf(spent.patients) and not spent.updates:
         return "Jobs have already sent updates of this data set without noise, so their total ε has no limit."
     amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{spent.patients:.3g}"

@@ -102,7 +102,7 @@ def _worst_case(account: Account) -> Iterator[str]:
     if account.sends_updates or account.sends_scores:
         yield "This takes a deliberate attempt."
         yield "To put a name to it, they need other knowledge, such as that patient's scan."
-    yield "Numbers of cases have no noise, and can show that somebody has joined or withdrawn."
+    yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
 
 
 def _has_exposed_updates(account: Account) -> bool:
@@ -143,8 +143,8 @@ def _noise(account: Account) -> Iterator[str]:
         elif account.training or account.held_out or account.whole_site:
             yield "Random noise is added, but is not known to be enough to hide a single patient."
         else:
-            yield "No random noise that is known to hide single patients is added."
-        yield "So there is no limit (called ε, epsilon) on what can be learnt about one."
+            yield "Random noise can hide single patients in what is sent, but this job has no such protection."
+        yield "So there is no limit (called ε, epsilon) on what can be learnt about a patient."
         return
     epsilon = max(loss.epsilon or math.inf for loss in losses)
     of_change = max(loss.of_change or math.inf for loss in losses)

@@ -32,7 +32,7 @@ class Content(StrEnum):
     """What a copy holds of a patient."""
 
     SCORES = "name, labels and scores"
-    UNNAMED_SCORES = "scores without a name"
+    UNNAMED_SCORES = "perhaps scores without a name"
     FINGERPRINTS = "fingerprints of scans and labels"
     PICTURES = "perhaps name and pictures"
     FEATURES = "features of scans"
