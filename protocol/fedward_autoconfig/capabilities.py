@@ -70,6 +70,11 @@ class Capability(Enum):
     # The gateway adds the noise. An older image refuses such a plan, which is safer than exact scores for every image.
     SCORE_NOISE = Requirement((0, 4), Provider.SITE, "noise on its scores")
 
+    STUDY_CONTROLLER = Requirement((0, 5), Provider.BOTH, "a controller in its study", "study.controller")
+    STUDY_HUB_OPERATOR = Requirement((0, 5), Provider.BOTH, "a hub's operator in its study", "study.hubOperator")
+    STUDY_RECIPIENTS = Requirement((0, 5), Provider.BOTH, "recipients in its study", "study.recipients")
+    STUDY_LEGAL_BASIS = Requirement((0, 5), Provider.BOTH, "a legal basis in its study", "study.legalBasis")
+    STUDY_RETENTION = Requirement((0, 5), Provider.BOTH, "a retention in its study", "study.retention")
     PREDICTION_CHECKS = Requirement((0, 5), Provider.BOTH, "checks of predictions", "training.predictionChecks")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:

@@ -85,7 +85,7 @@ def decline(
     approvals.wait_until_declined(request)
     done = "Withdrew the approval of" if request.is_approved else "Declined"
     typer.echo(f"{done} {request.details['job']}. It does not run here; what has left already cannot be recalled.")
-    typer.echo("A site after version 0.4 also deletes the trainer's volume, with its prepared scans and scores.")
+    typer.echo("From version 0.5 on, the site also deletes the trainer's volume, with its prepared scans and scores.")
 
 
 def approve(

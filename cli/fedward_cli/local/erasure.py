@@ -15,7 +15,7 @@ from fedward_node.gateway.audit import AuditLog
 from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.erasure import Holdings, StoredJob
 from fedward_node.trainer.erasure import copies_at_rest
-from fedward_protocol.datasets.erasure import LABEL_PAGE, Cause, Content, Copy, Selection
+from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection
 from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
 from fedward_protocol.files import write_file
 
@@ -48,9 +48,9 @@ class SiteFiles:
         if not (departed := self._cohort.departed()):
             return []
         selection = Selection(self._key, self._cohort, departed, suspects_strangers=False)
-        # The page that is kept with the present model was drawn without them.
-        page = (self._plan.digest().hex(), LABEL_PAGE)
-        return [copy for copy in self._beyond_the_trainer(selection) if copy.path.parts[-2:] != page]
+        # The check of labels that is kept with the present model was made without them.
+        present = {(self._plan.digest().hex(), name) for name in LABEL_FILES}
+        return [copy for copy in self._beyond_the_trainer(selection) if copy.path.parts[-2:] not in present]
 
     def erase(self, copies: Sequence[Copy], cause: Cause) -> None:
         """Record the erasure in the site's audit log, and carry it out.

@@ -14,7 +14,7 @@ from pydantic import JsonValue
 
 from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.model_store import ModelStore
-from fedward_protocol.datasets.erasure import LABEL_PAGE, Cause, Content, Copy, Selection
+from fedward_protocol.datasets.erasure import LABEL_FILES, Cause, Content, Copy, Selection
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES, Receipt, list_models
 from fedward_protocol.plan import JobIdentity
@@ -60,7 +60,7 @@ class Holdings:
             if table.exists() and (rest := selection.remove_from_table(table.read_bytes())) is not None:
                 yield from self._kept(receipt, CASES, Content.SCORES, rest)
             if selection.patients:
-                yield from self._kept(receipt, LABEL_PAGE, Content.PICTURES)
+                yield from self._of_label_check(receipt)
 
     def older_than(self, stored: StoredJob, limit: datetime) -> Iterator[Copy]:
         """Yield a job's copies of all patients, as far as the job has not used them since `limit`."""
@@ -70,13 +70,17 @@ class Holdings:
         for receipt in stored.receipts:
             if receipt.received_at < limit:
                 yield from self._kept(receipt, CASES, Content.SCORES)
-                yield from self._kept(receipt, LABEL_PAGE, Content.PICTURES)
+                yield from self._of_label_check(receipt)
 
     def _fingerprints(self, stored: StoredJob, patients: Collection[str]) -> Iterator[Copy]:
         uid = stored.job.uid
         if any(each.patient in patients and (each.image or each.label) for each in self._cohorts.cohort(uid).members):
             erase = partial(self._cohorts.change_cohort, uid, lambda cohort: cohort.without_fingerprints(patients))
             yield Copy(self._cohorts.file_of(uid), Content.FINGERPRINTS, erase)
+
+    def _of_label_check(self, receipt: Receipt) -> Iterator[Copy]:
+        for name in LABEL_FILES:
+            yield from self._kept(receipt, name, Content.PICTURES)
 
     def _kept(self, receipt: Receipt, name: str, content: Content, rest: bytes = b"") -> Iterator[Copy]:
         if (path := self._models.path_of(receipt, name)).exists():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import mmap
 import zlib
 from collections.abc import Iterator
 from functools import partial
@@ -11,7 +12,7 @@ from pathlib import Path
 from fedward.scores import CaseScores
 from fedward_protocol.datasets.cohort import Cohort
 from fedward_protocol.datasets.enrolment import CohortFolder
-from fedward_protocol.datasets.erasure import LABEL_FOLDER, LABEL_PAGE, Content, Copy, Selection
+from fedward_protocol.datasets.erasure import LABEL_FILES, LABEL_FOLDER, Content, Copy, Selection
 from fedward_protocol.files import write_file
 from fedward_protocol.kept_models import CASES
 from fedward_protocol.wire import federation_pb2 as pb
@@ -25,7 +26,7 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
     if table.exists() and (rest := selection.remove_from_table(table.read_bytes())) is not None:
         yield Copy(table, Content.SCORES, partial(write_file, table, rest))
     if selection.patients:
-        yield from _matching(state, Content.PICTURES, f"**/{LABEL_FOLDER}", LABEL_PAGE)
+        yield from _matching(state, Content.PICTURES, f"**/{LABEL_FOLDER}", *LABEL_FILES)
         yield from _matching(state, Content.FEATURES, "*/alone/program/features.db*")
     # These messages have not passed the gateway yet, so a cell of a histogram can be one case.
     if "test" in selection.parts:
@@ -34,6 +35,8 @@ def copies_of_results(state: Path, selection: Selection) -> Iterator[Copy]:
         yield from _matching(state, Content.UNNAMED_SCORES, "*/evaluations/*")
         for path in state.glob("*/updates/*.pb"):
             yield from _in_update(path)
+        for path in filter(_has_scores, state.glob("**/program/round.pt*")):
+            yield Copy.whole(path, Content.CHECKPOINT)
 
 
 def copies_at_rest(state: Path, selection: Selection) -> Iterator[Copy]:
@@ -68,6 +71,14 @@ def _in_scores(path: Path, selection: Selection) -> Iterator[Copy]:
         yield Copy(path, Content.SCORES, partial(write_file, path, rest))
     else:
         yield Copy.whole(path, Content.SCORES)
+
+
+def _has_scores(checkpoint: Path) -> bool:
+    """Return whether a round's checkpoint has the JSON of its validation. Without it, the round starts again."""
+    if not checkpoint.stat().st_size:
+        return False
+    with checkpoint.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+        return content.find(b'"patients": [') >= 0
 
 
 def _in_update(path: Path) -> Iterator[Copy]:

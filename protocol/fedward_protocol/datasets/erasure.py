@@ -14,7 +14,8 @@ from pathlib import Path
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
 from fedward_protocol.spreadsheets import copied_csv
 
-LABEL_PAGE = "labels.html"
+LABEL_FILES = ("labels.html", "label-check.json")
+"""The check of labels has names and pictures in these, and in its folder. They are deleted whole."""
 LABEL_FOLDER = "label-check"
 
 
@@ -35,6 +36,7 @@ class Content(StrEnum):
     UNNAMED_SCORES = "perhaps scores without a name"
     FINGERPRINTS = "fingerprints of scans and labels"
     PICTURES = "perhaps name and pictures"
+    CHECKPOINT = "perhaps name and scores"
     FEATURES = "features of scans"
     LOG_LINES = "name in log lines"
 
