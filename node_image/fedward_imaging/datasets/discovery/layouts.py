@@ -171,7 +171,7 @@ def _detect_with_pairs(root: Path, description: Description, files: list[Path], 
     if pairs := find_pairs(root, description, files):
         return pairs
     # Scans that are only named as in BraTS need a description if their masks lie elsewhere.
-    return folder if folder and not likely_masks(root, image_files(files)) else None
+    return None if folder and folder.format in RELEASES and likely_masks(root, image_files(files)) else folder
 
 
 def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:

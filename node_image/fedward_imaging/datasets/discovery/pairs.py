@@ -17,10 +17,11 @@ from fedward_imaging.datasets.discovery.described import described_cases, nothin
 from fedward_imaging.datasets.discovery.guessed_pairs import guess_pairs
 from fedward_imaging.datasets.discovery.mask_content import content_of, evenly
 from fedward_imaging.datasets.discovery.masks import with_named_labels
+from fedward_imaging.datasets.discovery.pattern_writing import checked_patterns
 from fedward_imaging.datasets.discovery.suggestions import Suggestions, for_tables
 from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.path_patterns import LABEL
-from fedward_imaging.datasets.refusals import ExplainedError, UndescribedError
+from fedward_imaging.datasets.refusals import Choice, ExplainedError, UndescribedError
 from fedward_imaging.io.formats import SEGMENTS, ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.reasons import Reason, RefusedError
@@ -106,8 +107,11 @@ def _proposed(root: Path, description: Description, files: Sequence[Path]) -> Ca
     if not choices or (guessed and (not tabled or any(_links(each) <= _links(guessed) for each in tabled))):
         return guessed
     is_plain = len(choices) == 1 and "maskColumn" not in choices[0].fields
-    if tabled and is_plain:
+    by_name = [case for case in guessed.cases if case.is_labelled] if guessed else []
+    if tabled and is_plain and len(tabled[0].cases) >= len(by_name):
         return tabled[0]
+    if fields := checked_patterns(description.folder, by_name, files):
+        choices.append(Choice("the masks that are named after the scans", fields, len(by_name)))
     raise UndescribedError("a table seems to give each scan its mask", lambda: choices)
 
 

@@ -130,7 +130,7 @@ class Suggestions:
             groups[words, ending_of(path.name)].append(link)
         shared = set.intersection(*(set(words) for words, _ in groups))
         differ_in_words = len({words for words, _ in groups}) > 1
-        kinds = defaultdict(list)
+        kinds: dict[str, list[Link]] = defaultdict(list)
         for (words, ending), members in sorted(groups.items(), key=lambda item: (-len(item[1]), len(item[0][0]))):
             telling = dict.fromkeys(word for word in words if word not in shared) or words[-1:]
             kinds["_".join(telling) if telling and differ_in_words else ending[1:]] += members

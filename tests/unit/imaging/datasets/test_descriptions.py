@@ -249,3 +249,10 @@ def test_prediction_reads_a_described_folder_as_training_does(tmp_path):
     scans = {case.name: case.images for case in find_scans([tmp_path], ["ct", "pet"])}
     assert scans == {case.name: case.images for case in find_cases(tmp_path).cases}
     assert scans["10"]["pet"].path == tmp_path / "late/10.nii"
+
+
+def test_a_table_of_a_few_cases_does_not_silently_replace_all_others(tmp_path):
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}.png")
+    (tmp_path / "swapped.csv").write_text("image,mask\nimages/10.png,masks/11.png\nimages/11.png,masks/10.png\n")
+    by_name = {"scanPath": "images/{case}.png", "maskPath": "masks/{case}.png"}
+    assert printed_descriptions(tmp_path) == [{"caseTable": "swapped.csv"}, by_name]
