@@ -74,6 +74,13 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     return found
 
 
+def with_patients(folder: Folder, description: Description) -> Folder:
+    """Set the patients of dataset.json's map and pattern. It is kept for programs that were written against 0.2."""
+    found = zip(folder.cases + folder.test_cases, declared_patients(folder, description), strict=True)
+    cases = tuple(replace(case, patient=patient or case.patient) for case, patient in found)
+    return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
+
+
 def describe_patients(folder: Folder, data: Data) -> str:
     """Return where the patients of a data set's cases come from."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []

@@ -15,7 +15,7 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, TEST, TRAINING, VALID
 from fedward_imaging.datasets.description import DESCRIPTION, TEST_KEYS, VALIDATION_KEYS, Description, invalid
 from fedward_imaging.datasets.json_files import read_json, read_text
 from fedward_imaging.datasets.names import CaseNames, normal_name, plain_channel, stem_of
-from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, propose
+from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
@@ -65,6 +65,14 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
         if [case.side for case in cases] != before:
             proposals = propose(Topic.SPLIT, Rank.DECLARATION, source, [(case, case.side) for case in cases])
     return proposals
+
+
+def with_sides(folder: Folder, description: Description) -> Folder:
+    """Set the sides of `declared_split`. It is kept for programs that were written against 0.2."""
+    own = proposals_in(folder.cases + folder.test_cases, Rank.CASE_LIST, DESCRIPTION)
+    declared = declared_split(folder, description)
+    folder = resolve(folder, own + declared) if declared else folder
+    return replace(folder, notices=folder.notices + fold_notices(description))
 
 
 def fold_notices(description: Description) -> tuple[Notice, ...]:
