@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable
 from enum import StrEnum
-from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
@@ -55,6 +54,10 @@ def tool_of(name: str, open_file: Callable[[], BinaryIO]) -> Tool | None:
 
 def describe_annotations(files: Iterable[Path]) -> str | None:
     """Return a sentence that names the format of a folder's annotations; None if it has none."""
-    candidates = (path for path in files if path.name.lower().endswith(_ENDINGS) and path.is_file())
-    tool = next(filter(None, (tool_of(path.name, partial(path.open, "rb")) for path in candidates)), None)
+    tool = next(filter(None, map(_tool_of_file, files)), None)
     return f"the folder has {tool} annotations, which are not read as masks" if tool else None
+
+
+def _tool_of_file(path: Path) -> Tool | None:
+    may_be_one = path.name.lower().endswith(_ENDINGS) and path.is_file()  # opening a pipe would block
+    return tool_of(path.name, lambda: path.open("rb")) if may_be_one else None

@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 from pydantic import ValidationError
 
+from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
 from fedward_imaging.datasets.cases import TEST, notice_about
 from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
 from fedward_imaging.datasets.discovery.account import Account, account_of
@@ -162,6 +163,8 @@ def survey(
     named = without_rare_findings(folder, counted, members, min_cases)
     counted = tuple(name for name in counted if folder.has_classes and (name in named or name in (targets or ())))
     notices += class_notices(counted, members, min_cases)
+    if any_task and not (targets or folder.has_masks or folder.declared_targets):
+        notices += _unread_annotations(root)
     if any_task and folder.has_masks and (classified := _classes_beside(root, layout)):
         counted, members = classes_beside_masks(classified, members, min_cases)
         folder = _with_table_of(folder, classified)
@@ -202,6 +205,13 @@ def find_folder(
 
 def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
     return any(each.code == notice.code and set(each.cases) >= set(notice.cases) for each in earlier)
+
+
+def _unread_annotations(root: Path) -> tuple[Notice, ...]:
+    """Warn of outlines in a folder that is classified only because it has no masks."""
+    message = describe_annotations(walk(root)[0])
+    remedy = f"To classify, name a target. To segment, {IMPORT_REMEDY}."
+    return (Notice(NoticeCode.FILES_UNUSED, 1, message, remedy),) if message else ()
 
 
 def _classes_beside(root: Path, layout: str) -> Folder | None:

@@ -13,8 +13,7 @@ from typing import Any, TypeVar
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.voxels.label_maps import distinct_values
-from fedward_imaging.datasets.voxels.shades import is_almost_black_and_white
+from fedward_imaging.datasets.voxels.shades import distinct_values, is_almost_black_and_white
 from fedward_imaging.datasets.words import Words, path_words, pieces_of
 from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import read_file

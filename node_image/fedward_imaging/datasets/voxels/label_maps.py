@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Labels, Strays
 from fedward_imaging.datasets.voxels.decoding import Decoder, is_black_and_white
-from fedward_imaging.datasets.voxels.shades import distinct_values as distinct_values
+from fedward_imaging.datasets.voxels.shades import distinct_values
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.image_file import ImageFile, unreadable
 from fedward_imaging.io.reading import read_file

@@ -129,6 +129,12 @@ def test_the_check_names_the_import_and_each_tool_gives_the_same_masks(tmp_path,
     assert survey(tmp_path / "out").inspection.complete == 3
 
 
+def test_outlines_beside_classes_are_not_passed_over_in_silence(tmp_path):
+    labelme(tmp_path, CELLS["LabelMe"][1])
+    (tmp_path / "labels.csv").write_text("image,grade\na1.png,low\nb2.png,high\nc3.png,low\n")
+    assert "fedward data import" in data("check", tmp_path)[1]
+
+
 @pytest.mark.parametrize("lowest", [-5, 8])
 @pytest.mark.parametrize("is_compressed", [False, True])
 def test_coco_is_filled_as_its_own_library_does(tmp_path, lowest, is_compressed):
