@@ -29,6 +29,8 @@ OWN_MODULES = {
 NO_TASKS = {
     "node_image/fedward/__init__.py",  # exports the function `classification`
     "node_image/fedward_imaging/datasets/discovery/masks.py",  # names of folders
+    "node_image/fedward_imaging/importing/annotations/coco.py",  # a field of COCO
+    "node_image/fedward_imaging/importing/annotations/qupath.py",  # a field of QuPath
     "node_image/fedward_imaging/importing/vocabulary.py",  # words in the descriptions of series
 }
 """These have a task's name as a word of another meaning."""
