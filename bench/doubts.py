@@ -35,6 +35,7 @@ from fedward_protocol.prediction_checks import POOR_DICE
 
 KINDS = ("brain-tumour", "breast-ultrasound", "head-neck", "heart", "vessels")
 SCANS_OF_EACH_KIND = 20
+MOST_SLICES = 10
 FEWEST_FOR_AUROC = 5
 """So many poor results are needed, and so many good ones."""
 UNFAMILIAR = "unlike those that trained"
@@ -126,6 +127,7 @@ def write_other_kinds(kinds: Sequence[Path], plan: Plan, folder: Path) -> Iterat
     """Write scans of other data sets in a form that the model accepts, and yield their names.
 
     A model for pictures gets the middle slice of each volume. A model with several channels gets the scan in each.
+    Volumes get few slices and the model's own spacing, because a whole CT at that spacing could take a minute.
     """
     channels = plan.data.modalities
     files = 1 if colour_index(channels[0]) is not None else len(channels)
@@ -146,5 +148,8 @@ def write_other_kinds(kinds: Sequence[Path], plan: Plan, folder: Path) -> Iterat
                     grey = 255 * (middle - middle.min()) / np.ptp(middle)
                     Image.fromarray(grey.astype(np.uint8)).save(folder / f"{stem}.png")
                 else:
-                    nibabel.save(nibabel.Nifti1Image(values, scan.grid.affine), folder / f"{stem}.nii")
+                    upright = scan.grid.to_ras(values)
+                    slices = upright[..., evenly(range(upright.shape[2]), MOST_SLICES)]
+                    affine = np.diag([*(plan.training.spacing or (1, 1, 1)), 1.0])
+                    nibabel.save(nibabel.Nifti1Image(slices, affine), folder / f"{stem}.nii")
             yield name

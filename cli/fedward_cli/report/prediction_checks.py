@@ -66,4 +66,6 @@ def _found_failures(split: SplitScores) -> str:
         sentences.append(f"Of these poor results, {100 * both / poor:.0f} % would get a note.")
     if poor < 1:
         sentences.append(f"Of the good results, {100 * max(0, doubted - both) / (1 - poor):.0f} % would get a note.")
+    if scores[0].patients and scores[0].patients != scores[0].cases:
+        sentences.append("In these shares, each patient counts once.")
     return " ".join(sentences)
