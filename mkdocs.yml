@@ -28,6 +28,7 @@ nav:
       - Large models and slow links: large-models.md
   - Results:
       - Evaluation: evaluation.md
+      - Find wrong labels: wrong-labels.md
       - Reports: reports.md
       - Models at the hospital: models.md
       - Predict: predict.md

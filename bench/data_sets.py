@@ -44,6 +44,11 @@ def _of_one_collection(source: Path, folder: Path) -> Sites:
     return {name: out / name for name in ("north", "south")}
 
 
+def of_folders(source: Path, folder: Path) -> Sites:
+    """Make a site of each folder in `source`."""
+    return {each.name: hold_out_test_patients(each, folder / each.name) for each in sorted(source.glob("*/"))}
+
+
 def _of_hippocampus(source: Path, folder: Path) -> Sites:
     if not folder.exists():
         make_sites(source, folder)

@@ -70,12 +70,14 @@ class Federation:
             this and the next two when the iteration begins, which also marks the site as ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
+        set_aside_cases: cases that a person at the hospital has left out.
         test_cases: cases kept out of training and validation. `split` sets it; a job with `data.testFraction` needs it.
     """
 
     def __init__(self, current: Job, training_cases: int, validation_cases: int, skipped_cases: int) -> None:
         self.site, self.data = current.site, current.folders[0]
         self.training_cases, self.validation_cases, self.skipped_cases = training_cases, validation_cases, skipped_cases
+        self.set_aside_cases = 0
         self.test_cases: int | None = None
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
@@ -131,6 +133,7 @@ class Federation:
         self._socket.connect(self._job.socket or "")
         self._is_connected = True
         cases = {"training": self.training_cases, "validation": self.validation_cases, "skipped": self.skipped_cases}
+        cases["set_aside"] = self.set_aside_cases
         processes = int(os.environ.get("WORLD_SIZE", "1"))
         self._send(connected={"cases": cases, "is_main": self._is_main, "processes": processes})
 

@@ -28,6 +28,7 @@ class Job:
         initial: the file for the first model; None at a site.
         weights: existing weights that the first model starts from.
         min_cases: the `minCases` of the hospital's policy; 0 if it has none.
+        label_findings: the file for a built-in task's check of labels; None where no check is wanted.
     """
 
     plan: dict[str, Any]
@@ -38,6 +39,7 @@ class Job:
     initial: Path | None = None
     weights: Path | None = None
     min_cases: int = 0
+    label_findings: Path | None = None
 
     @property
     def data(self) -> Path | None:
@@ -53,8 +55,8 @@ class Job:
     def read(cls, path: Path) -> Job:
         """Read the job file."""
         fields = json.loads(path.read_text())
-        for name in ("state", "initial", "weights"):
-            fields[name] = Path(fields[name]) if fields[name] else None
+        for name in ("state", "initial", "weights", "label_findings"):
+            fields[name] = Path(fields[name]) if fields.get(name) else None
         return cls(**fields | {"folders": tuple(map(Path, fields["folders"]))})
 
 

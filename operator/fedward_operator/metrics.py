@@ -61,6 +61,10 @@ _HUB: Gauges = {
         "Mean over a site's validation cases, of the last model it evaluated",
         (*_JOB, "site", "metric"),
     ),
+    "job_site_labels_doubtful": (
+        "1 if the check of labels points at the site, 0 for any other verdict; absent before the check",
+        (*_JOB, "site", "reason"),
+    ),
     "job_model_round": ("Round of the best model, which is delivered; of the last one if no metric selects", _JOB),
     "job_model_score": ("Score of that model", (*_JOB, "metric")),
     "job_planned_epsilon": (

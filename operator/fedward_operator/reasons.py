@@ -77,6 +77,11 @@ REQUEUED = "Requeued"
 JOB_TOKEN_TOO_LONG = "JobTokenTooLong"
 SITE_REFUSED = "SiteRefused"
 
+# The check of labels
+LABELS_DISAGREE = "LabelsDisagree"
+LABELS_NOT_JUDGED = "LabelsNotJudged"
+NO_COMMON_FAULT = "NoCommonFault"
+
 # Data sets
 PROBLEMS_FOUND = "ProblemsFound"
 WARNINGS_FOUND = "WarningsFound"

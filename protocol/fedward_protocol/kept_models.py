@@ -19,9 +19,12 @@ MODEL = "model.safetensors"
 LOCAL = "local.safetensors"
 SCORES = "scores.json"
 CASES = "cases.csv"
+LABELS = "label-check.json"
+LABELS_PAGE = "labels.html"
+"""The command line makes it from `LABELS`; no store holds it."""
 
-FILES = (PLAN, MODEL, LOCAL, SCORES, CASES)
-"""The site's trainer adds the last three, which are not sent to the hub."""
+FILES = (PLAN, MODEL, LOCAL, SCORES, CASES, LABELS)
+"""The site's trainer adds the last four, which are not sent to the hub."""
 
 Sha256 = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 Probability = Annotated[float, Field(ge=0, le=1)]

@@ -133,7 +133,12 @@ class Attendance:
 def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined | None:
     check_not_dismissed(hello.site, state)
     check_job(hello.job, state)
-    cases = events.Cases(training=hello.training_cases, validation=hello.validation_cases, skipped=hello.skipped_cases)
+    cases = events.Cases(
+        training=hello.training_cases,
+        validation=hello.validation_cases,
+        skipped=hello.skipped_cases,
+        set_aside=hello.set_aside_cases,
+    )
     site = state.sites[hello.site]
     if site.cases == cases and site.failure is None:
         return None

@@ -64,6 +64,7 @@ class Cases(Record):
     training: int
     validation: int
     skipped: int
+    set_aside: int = Field(0, exclude_if=lambda value: not value)
 
 
 class Event(Record):

@@ -16,6 +16,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from fedward_protocol.label_check.verdicts import SUSPECT
 from fedward_protocol.plan import Plan
 from fedward_protocol.probes import LabelledRegistry
 from fedward_protocol.reasons import Reason
@@ -74,6 +75,10 @@ _GAUGES: dict[str, tuple[str, tuple[str, ...]]] = {
     ),
     "site_samples": ("Training cases, by the site's own count", _SITE),
     "site_skipped_cases": ("Cases that the site could not read and left out", _SITE),
+    "site_labels_doubtful": (
+        "1 if the check of labels points at the site, 0 for any other verdict; absent before the check",
+        ("site", "reason"),
+    ),
     "site_metric": ("Mean over the site's cases, of its last evaluation in a closed round", ("site", "metric")),
     "site_metric_round": ("Round of the model that the site's metrics are of; 0 is the first model", _SITE),
     "site_train_loss": ("Mean loss over the steps of the site's last counted round; absent if unknown", _SITE),
@@ -150,6 +155,12 @@ def _job_samples(job: WatchedJob) -> Iterator[Sample]:
             yield "site_external", (name,), 1
         yield from _connection_samples(name, job.connections.of(name))
         yield from _site_samples(name, state)
+    yield from _label_samples(state)
+
+
+def _label_samples(state: JobState) -> Iterator[Sample]:
+    for name, verdict in state.label_verdicts.items():
+        yield "site_labels_doubtful", (name, verdict.code), verdict.code in SUSPECT
 
 
 def _connection_samples(name: str, connection: Connection) -> Iterator[Sample]:

@@ -7,6 +7,8 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from fedward_protocol.classifier import given_thresholds
+from fedward_protocol.label_check.evidence import Evidence
+from fedward_protocol.label_check.verdicts import Verdict, judge
 from fedward_protocol.plan import Plan, first_names
 from fedward_protocol.reasons import Reason
 from fedward_protocol.scores.overall import WITHHELD, is_gain, is_kept
@@ -125,6 +127,9 @@ class JobState:
     """Each site's last aggregated round up to the best model; None while no score has selected one."""
     evaluated_round: int | None = None
     """The round of the model that `scores` are of."""
+    label_evidence: Mapping[str, Evidence] = field(default_factory=dict)
+    """Each site's latest check of its labels."""
+    label_verdicts: Mapping[str, Verdict] = field(default_factory=dict)
 
     @property
     def thresholds(self) -> dict[str, float]:
@@ -267,6 +272,7 @@ def apply(state: JobState, event: events.AnyEvent) -> JobState:  # noqa: C901 - 
         case events.ModelSelected():
             return replace(_score_last(state), tested=frozenset(), opened_at=event.at)
         case events.SiteTested():
+            state = _judge_labels(state, {event.site: pb.Evaluation.FromString(event.evaluation).summaries})
             return replace(state, tested=frozenset({event.site, *(state.tested or ())}))
         case events.JobCompleted():
             return replace(_score_last(state) if state.tested is None else state, phase=Phase.COMPLETED)
@@ -377,6 +383,15 @@ def _select_anew(state: JobState, model: events.Model | None) -> JobState:
     return replace(unselected, scores={}, evaluated_round=None, evaluations_without_gain=0)
 
 
+def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> JobState:
+    """Compare the sites' labels again if a site has sent a new check of them."""
+    sent = {name: Evidence.read(each.label_check) for name, each in summaries.items() if each.HasField("label_check")}
+    evidence = {**state.label_evidence, **sent}
+    if evidence == state.label_evidence:
+        return state
+    return replace(state, label_evidence=evidence, label_verdicts=judge(evidence, state.plan))
+
+
 def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Evaluated]) -> JobState:
     """Publish the sites' metrics of a model, average them over all cases, and keep the best model.
 
@@ -388,6 +403,7 @@ def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Ev
             state = _select_anew(state, model)
         if metrics and model is not None:
             state = _with_site(state, name, replace(state.sites[name], metrics=metrics, evaluated_round=model.round))
+    state = _judge_labels(state, {name: pb.Summaries.FromString(each.summaries) for name, each in reports.items()})
     scores = combine(list(reports.values()), state.metric_names)
     if scores:
         state = replace(state, scores=scores, evaluated_round=model.round if model else None)

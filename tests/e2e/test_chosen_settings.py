@@ -10,6 +10,7 @@ from functools import partial, reduce
 import pytest
 import yaml
 from hack.federation.installation import RESEARCH, ROOT, ended, pods, policy, volume
+from hack.federation.prometheus import Prometheus
 from hack.kube.waiting import wait_until
 from sklearn.metrics import roc_auc_score
 from tests.e2e import lesion_pictures, liver_scans
@@ -58,7 +59,8 @@ def test_a_hospital_starts_from_dicom_and_predicts_with_its_copy_of_the_model(fe
     liver_scans.write_nifti(bound_volume(west, "liver-scans"))
     for number, site in enumerate(hospitals):
         write_pictures(bound_volume(site, "lesions"), 1000 * number, PRIVATE_PATIENTS)
-        lesion_pictures.write_dataset(bound_volume(site, "photos"), 100 * number)
+    lesion_pictures.write_dataset(bound_volume(south, "photos"), 0, 60)
+    lesion_pictures.write_dataset(bound_volume(west, "photos"), 100, 8, is_mirrored=True)
 
     digest = train_once_statistics_are_shared(federation, hospitals)
     assert resend(federation, west) == digest
@@ -138,6 +140,21 @@ def check_pictures(federation, hospitals, folder):
     fedward = partial(federation.fedward, west.cluster)
     fedward("models", "get", "outlines", "-n", west.namespace, "--out", str(folder / "model"))
     lesion_pictures.check_prediction(fedward, folder / "model", folder)
+    assert "mirrored left to right" in (folder / "model/labels.html").read_text("utf-8")
+    check_that_west_is_named(federation, status)
+
+
+def check_that_west_is_named(federation, status):
+    """Its masks of the pictures are mirrored."""
+    verdicts = {site["name"]: site["labelCheck"]["reason"] for site in status["sites"]}
+    assert verdicts == {"south": "NoCommonFault", "west": "MasksMirrored"}
+    condition = find(status["conditions"], "LabelsDoubtful")
+    assert (condition["status"], condition["message"].partition(":")[0]) == ("True", "west")
+    prometheus = Prometheus(federation.hub)
+    prometheus.start()
+    firing = 'ALERTS{alertname="FedwardSiteLabelsDoubtful",alertstate="firing",job_name="outlines"}'
+    alerts = wait_until("the alert fires", lambda: prometheus.query(firing))
+    assert [(each["metric"]["site"], each["metric"]["reason"]) for each in alerts] == [("west", "MasksMirrored")]
 
 
 def short_training(hospitals, dataset):

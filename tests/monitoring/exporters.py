@@ -27,6 +27,7 @@ from fedward_operator.site.cache import SiteCaches
 from fedward_protocol.job_token import Budget, JobToken
 from fedward_protocol.pki import Authority
 from fedward_protocol.plan import JobIdentity, Plan
+from fedward_protocol.wire import federation_pb2 as pb
 from fedward_server import events
 from fedward_server.messages import job_status
 
@@ -98,6 +99,13 @@ class Job(SimulatedJob):
             self.submit(site, {name: (10 * mean, 10) for name, mean in means.items()}, **changes)
         self.close()
         self.reconcile()
+
+    def take(self, event):
+        """North reports mirrored masks with each update."""
+        if isinstance(event, events.UpdateArrived) and event.site == "north":
+            summaries = pb.Summaries(label_check={"cause": "MasksMirrored"}).SerializeToString()
+            event = event.model_copy(update={"report": event.report.model_copy(update={"summaries": summaries})})
+        super().take(event)
 
     def queue(self, position: int) -> None:
         waiting = (factories.site_job(site, state="Waiting", reason="WaitingForTurn") for site in SITES)

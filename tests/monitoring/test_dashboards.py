@@ -61,6 +61,12 @@ def test_without_metrics_no_panel_states_anything_about_the_present(history, das
     assert stating <= {"Refusals, last hour", WHOLE_DATA_SETS}, "these are about the past"
 
 
+@pytest.mark.parametrize("moment", ["training", "only operators", "long ended"])
+def test_a_site_with_mirrored_masks_is_named_first(history, moment):
+    first, *_ = history.open("job", moment, **BRAIN)["Check of labels"]
+    assert first == {"Site": "north", "Verdict": "Labels look wrong: the masks are mirrored"}
+
+
 def test_a_queued_job_shows_its_place_and_no_score(history):
     job = history.open("job", "queued", **BRAIN)
     assert (job["State"], job["Queue"], job["Round"]) == (["WaitingForTurn"], 2, {"current": 0, "total": 3})

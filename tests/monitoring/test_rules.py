@@ -23,7 +23,7 @@ RULES = [
 
 
 @pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool: scripts/prepare_monitoring.sh")
-@pytest.mark.parametrize("side", ["hub", "site"])
+@pytest.mark.parametrize("side", ["hub", "site", "hourly"])
 def test_alerts_fire_when_they_should(side: str) -> None:
     done = subprocess.run(["promtool", "test", "rules", FOLDER / f"{side}_rules.yaml"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr

@@ -105,6 +105,10 @@ def test_the_released_numbers_of_each_class_do_not_change_with_an_opt_out(run):
     assert any("north end early" in each.detail for each in result.problems)
 
 
+def test_no_check_of_labels_leaves_after_an_opt_out(run):
+    assert [each["round"] for each in facts(run, "update", "evaluation") if "label_check" in each] == [20]
+
+
 def test_patients_of_a_class_that_the_job_does_not_list_are_counted(run):
     hello = facts(run, "attend")[0]
     assert (hello["training_cases"], hello["validation_cases"]) == (28, 12)

@@ -154,6 +154,18 @@ groups:
       description: '{{ $labels.metric }} at this site is {{ $value | printf "%.2f" }} worse than at all sites together.'
       runbook_url: docs/alerts.md#fedwardsitediverging
 
+  - alert: FedwardSiteLabelsDoubtful
+    # The operator keeps the verdict as long as the job exists, so its series counts for one day only.
+    expr: |-
+      max by (job_namespace, job_name, site, reason) (fedward_aggregator_site_labels_doubtful == 1)
+        or (max by (job_namespace, job_name, site, reason) (fedward_operator_job_site_labels_doubtful == 1)
+          unless max by (job_namespace, job_name, site, reason) (max_over_time(fedward_operator_job_site_labels_doubtful[6h] offset 1d)))
+    labels: {severity: warning}
+    annotations:
+      summary: The labels of {{ $labels.site }} disagree with the model of {{ $labels.job_namespace }}/{{ $labels.job_name }}
+      description: The check of labels found {{ $labels.reason }}. The job's condition LabelsDoubtful explains what to ask the hospital.
+      runbook_url: docs/alerts.md#fedwardsitelabelsdoubtful
+
   - alert: FedwardCACertificateExpiring
     expr: min(fedward_operator_authority_not_after_timestamp_seconds) - time() < 60 * 86400
     for: 10m

@@ -81,6 +81,8 @@ def of_job(job: Object) -> Progress:
                 (site.get("metrics") or {}).get(metric),
                 round=site.get("round", 0),
                 evaluated_round=site.get("evaluatedRound"),
+                label_code=site.get("labelCheck", {}).get("reason", ""),
+                label_message=site.get("labelCheck", {}).get("message", ""),
             )
             for site in status.get("sites") or ()
         ),

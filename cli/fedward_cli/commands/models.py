@@ -68,14 +68,16 @@ def get(
 
     Exits with 1 if the hospital's local layers are missing; the other files are still written.
     """
-    from fedward_cli.folders.site_copy import write_folder
+    from fedward_cli.folders.site_copy import read_plan, write_folder
     from fedward_cli.models.listing import choose_model
     from fedward_cli.models.stores import open_store
     from fedward_cli.models.summary import describe
-    from fedward_protocol.kept_models import LOCAL
+    from fedward_cli.report.label_check import write_page
+    from fedward_protocol.kept_models import LABELS, LOCAL
 
     store = open_store(namespace, folder)
     receipt = write_folder(store, choose_model(store.listing().models, name), out, weights)
+    write_page(out / LABELS, read_plan(out), receipt.site, out)
     typer.echo(printable("\n".join(describe(receipt, out))))
     if receipt.needs_local and LOCAL not in receipt.files:
         warn("error: the model is incomplete: the trainer has not handed over its values of model.local; see its log")

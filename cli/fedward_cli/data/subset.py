@@ -102,6 +102,7 @@ def write_subset(source: Source, cases: Sequence[Case], target: Path, advance: C
     for path in source.credits:
         shutil.copyfile(path, target / path.name)
     document = source.meaning | _lists(source, cases)
+    document.pop("setAside", None)  # those cases are not copied
     document.pop("patientPattern", None)  # the map below holds its result
     if source.folder.case_tables:
         (target / _CASES).write_bytes(copied_csv(rows_of(source.base, cases)).encode())

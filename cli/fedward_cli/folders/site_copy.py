@@ -11,7 +11,7 @@ from pydantic import ValidationError
 
 from fedward_cli.errors import InputError
 from fedward_protocol.files import digest_file, replacing
-from fedward_protocol.kept_models import CASES, FILES, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
+from fedward_protocol.kept_models import CASES, FILES, LABELS, LOCAL, MODEL, PLAN, RECEIPT, KeptFile, Receipt
 from fedward_protocol.plan import Plan, explain_unreadable
 from fedward_protocol.spreadsheets import requote
 from fedward_protocol.tensors import read_tensors, write_tensors
@@ -47,7 +47,7 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
     (out / RECEIPT).unlink(missing_ok=True)
     receipt = receipt.with_file(MODEL, receipt.model)
     for name in filter(receipt.files.__contains__, FILES):
-        with replacing(out / name, mode=0o600 if name == CASES else 0o666) as file:
+        with replacing(out / name, mode=0o600 if name in (CASES, LABELS) else 0o666) as file:
             if name == MODEL and weights is not None:
                 with weights.open("rb") as source:
                     shutil.copyfileobj(source, file)

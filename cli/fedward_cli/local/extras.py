@@ -13,6 +13,7 @@ from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
 from fedward_cli.records import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
 from fedward_cli.tasks import commands_of
+from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Plan
 
 Train = Callable[..., Awaitable[bool]]
@@ -68,6 +69,14 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
             for site, out in missing.items()
         )
     )
+
+
+def write_label_pages(folder: Folder, plan: Plan) -> None:
+    """Write the page of doubtful labels for each site that has checked them."""
+    from fedward_cli.report.label_check import write_page
+
+    for site in plan.sites:
+        write_page(findings_path(folder.trainer(site)), plan, site, folder.trainer(site))
 
 
 async def write_checkpoint(

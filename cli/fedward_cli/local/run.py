@@ -210,6 +210,7 @@ class _Run:
                 return self._write(Ending("Stopped", datetime.now(UTC)))
             finally:
                 stopping.cancel()
+                extras.write_label_pages(self.folder, self.attempt.plan)
 
     async def _work(self, before: Result | None, *, baselines: bool, report: bool) -> Result:
         async with AsyncExitStack() as afterwards:

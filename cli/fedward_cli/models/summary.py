@@ -10,7 +10,7 @@ from pydantic import ValidationError
 
 from fedward_cli.folders.site_copy import SITE_MODEL, read_plan
 from fedward_protocol.classifier import show_target
-from fedward_protocol.kept_models import CASES, LOCAL, MODEL, SCORES, Receipt, Scores
+from fedward_protocol.kept_models import CASES, LABELS_PAGE, LOCAL, MODEL, SCORES, Receipt, Scores
 from fedward_protocol.plan.evaluation import AUC
 
 _SHOWN_METRICS = 4
@@ -25,6 +25,8 @@ def describe(receipt: Receipt, folder: Path) -> Iterator[str]:
         yield f"{'classifies by' if target.classes else 'predicts'} {show_target(target)}"
     if CASES in receipt.files:
         yield f"{folder / CASES} has the scores of single cases; it names them, so keep it in the hospital"
+    if (folder / LABELS_PAGE).exists():
+        yield f"{folder / LABELS_PAGE} shows the most doubtful labels; it has scans, so keep it in the hospital too"
     local = receipt.files.get(LOCAL)
     if receipt.needs_local and local is None:
         return

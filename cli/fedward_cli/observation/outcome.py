@@ -190,6 +190,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     took_part = any(record.round == last for record in records) or any(site == name for site, _ in history.tests)
     has_finished = history.status.state == "Completed" and took_part
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
+    verdict = status.label_check
     return SiteResult(
         name=name,
         state="Finished" if has_finished else status.state,
@@ -197,6 +198,8 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         training_cases=status.training_cases,
         validation_cases=status.validation_cases,
         skipped_cases=status.skipped_cases,
+        set_aside_cases=status.set_aside_cases,
+        label_check=Problem(reason=verdict.reason, detail=verdict.message) if verdict.reason else None,
         rounds=sum(name in closed.sites for closed in history.closed.values()),
         metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),

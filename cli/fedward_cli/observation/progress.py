@@ -23,6 +23,7 @@ class SiteProgress:
         value: the job's metric on this site's validation cases.
         stage, fraction: what the trainer is doing; known for local runs only.
         evaluated_round: the round of the model that `value` is of; None if it is unknown.
+        label_code, label_message: the verdict on its labels, once there is one.
     """
 
     name: str
@@ -34,6 +35,8 @@ class SiteProgress:
     fraction: float = 0.0
     round: int = 0
     evaluated_round: int | None = None
+    label_code: str = ""
+    label_message: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,8 @@ def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
                 stage=site.progress.stage if site.state == "Training" else "",
                 fraction=site.progress.fraction,
                 evaluated_round=_evaluated_round(site),
+                label_code=site.label_check.reason,
+                label_message=site.label_check.message,
             )
             for site in status.sites
         ),

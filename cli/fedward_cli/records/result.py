@@ -53,6 +53,9 @@ class SiteResult(Record):
     training_cases: Count = 0
     validation_cases: Count = 0
     skipped_cases: Count = 0
+    set_aside_cases: Count = 0
+    label_check: Problem | None = None
+    """The verdict on its labels, which need not be a fault."""
     rounds: Number = 0
     """Rounds in which its update was counted."""
     metrics: Metrics = {}

@@ -10,6 +10,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.report import data, guarantees
+from fedward_cli.report.label_check import label_notes, label_warnings
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits, unit_notes
@@ -62,7 +63,14 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
         has_local_tensors="model.local" in settings,
-        limits=[*weaknesses(board, result), *cautions(board), *limits(board, result), *unit_notes(board, result)],
+        limits=[
+            *label_warnings(result),
+            *label_notes(result),
+            *weaknesses(board, result),
+            *cautions(board),
+            *limits(board, result),
+            *unit_notes(board, result),
+        ],
         warnings=read_warnings(out),
     )
     write_file(out / MODEL_CARD, text)

@@ -22,6 +22,7 @@ from fedward_cli.report.charts import Plot as Plot
 from fedward_cli.report.charts import plot as plot
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
+from fedward_cli.report.label_check import label_notes, label_warnings
 from fedward_cli.report.model_card import read_settings, write_model_card
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
@@ -61,6 +62,8 @@ def write_report(out: Path) -> Path:
         trained=result.network or Network(),
         metric=metric,
         board=board,
+        label_warnings=list(label_warnings(result)),
+        label_notes=list(label_notes(result)),
         weaknesses=list(weaknesses(board, result)),
         cautions=list(cautions(board)),
         limits=list(limits(board, result)),

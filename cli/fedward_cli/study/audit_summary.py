@@ -145,7 +145,7 @@ class Summary:
             datasets = {period.dataset, *protection.terms.get("same_patients", ())}
             period.has_unbounded_updates = bool(datasets & self._unbounded)
             period.spent_delta_of_patients = sum(sum(self._deltas.get(each, {}).values()) for each in datasets) or None
-        if facts.get("metrics") or facts.get("histograms") or facts.get("noisy"):
+        if any(facts.get(name) for name in ("metrics", "histograms", "noisy", "label_check")):
             protection.add_scores(facts)
             period.scores += 1
             period.scores_without_noise += "noisy" not in facts

@@ -68,6 +68,8 @@ def _recipients(account: Account) -> Iterator[str]:
     if account.sends_scores:
         groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""
         sent.append(f"how well the model does on your patients (scores{groups})")
+    if account.allowance.has_label_check:
+        sent.append("whether your labels look wrong as a whole")
     listed = f"{', '.join(sent)}, and numbers of cases" if sent else "numbers of cases"
     yield f"The study's central server (the hub) receives {listed}."
     if account.share in _SHARED:

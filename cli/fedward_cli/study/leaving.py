@@ -54,14 +54,17 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         yield Leaving(f"Number of training cases and steps{error}", "with each update", groups, facts, rounds)
     if account.sends_scores:
         yield from _noisy_scores(account) if allowance.noise else _exact_scores(account, groups)
+    if allowance.has_label_check:
+        what = "How well your labels fit the model: rounded means, and a code for a fault that many share"
+        yield Leaving(what, "with the scores", groups, ("label_check",))
     if account.sends_subgroups:
         yield _subgroups(account, groups)
     if account.share in _SHARED:
         protection = _groups(allowance.min_cases, "patients")
         yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
     held_out = "" if allowance.noise else ", validation"
-    facts = ("training_cases", "validation_cases", "skipped_cases")
-    yield Leaving(f"Numbers of training{held_out} and unreadable cases", "at each connection", groups, facts)
+    facts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
+    yield Leaving(f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, facts)
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
     yield Leaving(
         f"Progress, timing, error codes, your filters and spent ε{exported}",

@@ -9,11 +9,13 @@ from pathlib import Path
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import MODEL_CARD, TABLES, Result, read_warnings
 from fedward_cli.report.classifier import confusion_table
+from fedward_cli.report.label_check import label_notes, label_warnings
 from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard, unit_notes
 from fedward_cli.report.table import Table
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.report.wording import decisions
 from fedward_cli.tasks import commands_for
+from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.reasons import Reason
 
 _MOST_ROWS = 16
@@ -36,6 +38,7 @@ def achievements(result: Result, folder: Path) -> Iterator[str]:
     yield from decisions(result)
     yield from cautions(board)
     yield from weaknesses(board, result)
+    yield from label_notes(result)
     if result.metric and result.model and result.model.round < result.rounds_done:
         yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
     yield from _files(result, folder)
@@ -50,6 +53,8 @@ def _files(result: Result, folder: Path) -> Iterator[str]:
     run = Folder(folder)
     if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
         yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
+    if any((run.trainer(site.name) / LABELS_PAGE).exists() for site in result.sites):
+        yield f"labels: {folder / run.trainer('SITE').relative_to(run.out) / LABELS_PAGE}, the most doubtful ones"
     if result.task and result.task.needs_bundle:
         yield f"bundle: {run.bundle}, the whole model to pass on"
     if result.task:
@@ -99,6 +104,7 @@ def problems(result: Result, folder: Path) -> Iterator[str]:
     else:
         yield from (f"warning: {each.detail}" for each in result.problems if each.site is None)
         yield from (f"warning: {line}" for line in _of_sites(result))
+        yield from (f"warning: site {line}" for line in label_warnings(result))
         if skipped := [f"{site.skipped_cases} at {site.name}" for site in result.sites if site.skipped_cases]:
             yield f"warning: cases were skipped: {', '.join(skipped)}"
         if codes := sorted({each.code for each in read_warnings(folder)}):

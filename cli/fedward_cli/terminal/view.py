@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 
 from rich.console import Console, Group
@@ -17,6 +17,7 @@ from rich.text import Text
 from fedward_cli.errors import printable
 from fedward_cli.observation.progress import PREPARE, Progress, SiteProgress
 from fedward_cli.terminal.remaining import RemainingTime, in_words
+from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.scores.known_metrics import digits_of
 
 _HEALTHY = frozenset({"", "Absent", "Attending", "Training", "Submitted", "Completed", "Finished"})
@@ -47,6 +48,20 @@ class View:
     def close(self) -> None: ...
 
 
+class _LabelWarnings:
+    """Gives a line when the check of labels first points at a site, and when a later check has another result."""
+
+    def __init__(self) -> None:
+        self._warned: dict[str, str] = {}
+
+    def news(self, progress: Progress) -> Iterator[str]:
+        for site in progress.sites:
+            code = site.label_code if site.label_code in WARNINGS else ""
+            if site.label_code and code != self._warned.get(site.name, ""):
+                self._warned[site.name] = code
+                yield f"{'warning' if code else 'checked again'}: site {site.name}: {site.label_message}"
+
+
 class Lines(View):
     """Writes a line at each milestone, for other progress once a minute, and when a site has a problem or recovers."""
 
@@ -58,6 +73,7 @@ class Lines(View):
         self._position: tuple[object, ...] = ()
         self._written_at = 0.0
         self._problems: dict[str, str] = {}
+        self._labels = _LabelWarnings()
 
     def show(self, progress: Progress) -> None:
         state = "Training" if progress.state == "Aggregating" else progress.state
@@ -77,6 +93,8 @@ class Lines(View):
                 why = f" ({problem})" if problem not in ("", site.state) else ""
                 self.say(f"site {site.name}: {site.state}{why}")
             self._problems[site.name] = problem
+        for line in self._labels.news(progress):
+            self.say(line)
 
     def say(self, text: str) -> None:
         self._write(f"{datetime.now():%H:%M:%S} {printable(text)}")
@@ -105,6 +123,7 @@ class LiveTable(View):
         columns = (BarColumn(24), TextColumn("{task.description}", markup=False, table_column=Column(no_wrap=False)))
         self._rounds = ProgressBar(*columns)
         self._bar = self._rounds.add_task("")
+        self._labels = _LabelWarnings()
         self._remaining = RemainingTime()
 
     def show(self, progress: Progress) -> None:
@@ -122,6 +141,8 @@ class LiveTable(View):
             )
         self._live.update(Group(self._rounds, table, *([_tally(others)] if others else [])))
         self._live.start()
+        for line in self._labels.news(progress):
+            self.say(line)
 
     def say(self, text: str) -> None:
         self._console.print(Text(printable(text)))

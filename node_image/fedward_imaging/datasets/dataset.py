@@ -33,6 +33,7 @@ from fedward_imaging.datasets.regions import region_codes, undrawn_regions
 from fedward_imaging.datasets.splits.members import check_members, only_read, place_members, without_opt_outs
 from fedward_imaging.datasets.splits.notices import notices_of
 from fedward_imaging.datasets.splits.patients import case_patients, patients_of
+from fedward_imaging.datasets.splits.set_aside import set_aside
 from fedward_imaging.datasets.splits.split import divide, split_cases
 from fedward_imaging.datasets.splits.split_files import SPLIT
 from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
@@ -101,6 +102,7 @@ class Split(Generic[T]):
         names: for "validation" and "test", the name and the patient of each case.
         listed: the cases of all three splits.
         unclassified: by side, the cases that are counted, but have none of the job's classes and are in no other list.
+        set_aside: the number of cases that a person has set aside.
     """
 
     training: list[T]
@@ -112,6 +114,7 @@ class Split(Generic[T]):
     names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
     listed: Sequence[Listed[T]] = field(default=(), compare=False)
     unclassified: dict[str, list[T]] = field(default_factory=dict, compare=False)
+    set_aside: int = 0
 
 
 def load(
@@ -201,7 +204,7 @@ def load_checked(
         for each, patient, side in triples
         if side and each.kept is not None
     ]
-    return replace(split, listed=listed)
+    return replace(split, listed=listed, set_aside=len(set_aside(folder)))
 
 
 def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]) -> None:
@@ -226,8 +229,10 @@ def inspect(root: Path, layout: str = "auto") -> Inspection:
                 return Inspection(cases=len(files), complete=len(files), problems=_problems([], unopened))
             folder = find_any(root, layout)
             divide(root, folder.cases, Data(dataset="inspected"), 0)  # refuses a split.json that cannot be followed
+            aside = set_aside(folder)
             folder = without_opt_outs(folder, Data(dataset="inspected"))
             folder = replace(folder, cases=tuple(case for case in folder.cases if not folder.is_unclassified(case)))
+            folder = replace(folder, cases=tuple(case for case in folder.cases if case.name not in aside))
             found = with_common_dimensions(check(folder, folder.channels, lambda _, __: None))
     except RefusedError as refused:
         is_obstacle = refused.reason.value in tuple(Obstacle)

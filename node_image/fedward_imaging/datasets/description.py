@@ -29,6 +29,7 @@ _OPTIONAL_KEYS = (
     "patients",
     "patientPattern",
     "undrawn",
+    "setAside",
     "missingMasks",
     "validation",
     "validationFold",
@@ -61,6 +62,7 @@ class Description:
         class_order: nnU-Net's `regions_class_order`.
         ending: nnU-Net's `file_ending`.
         patients: by case.
+        set_aside: the names of the cases that no job uses.
         fold: the cross-validation fold that is held out.
         targets: the columns of the table of labels that jobs may use, and whose classes may be shared.
         background: its value in the label maps. In `labels`, that value stands for the maps' 0.
@@ -87,6 +89,7 @@ class Description:
     patients: dict[str, str] = field(default_factory=dict)
     patient_pattern: str | None = None
     fold: int | None = None
+    set_aside: tuple[str, ...] = field(default=(), kw_only=True)
     targets: tuple[str, ...] = ()
     background: int = 0
     mask_names: dict[str, tuple[str, ...]] = field(default_factory=dict)
@@ -160,6 +163,7 @@ def parse_description(folder: Path, document: Any) -> Description:
         class_order=tuple(_numbers(document.get("regions_class_order", []), "regions_class_order")),
         ending=_ending(document.get("file_ending", "")),
         undrawn=_undrawn(document.get("undrawn", [])),
+        set_aside=_texts(document.get("setAside", []), "setAside"),
         missing_is_empty=missing == "empty",
         patients=_patients(document.get("patients", {})),
         patient_pattern=_pattern(document.get("patientPattern")),

@@ -107,6 +107,7 @@ def load_checked_examples(
         test=classified[TEST],
         skipped=split.skipped,
         patients=[each.patient for each in classified[TRAINING]],
+        set_aside=split.set_aside,
         notices=split.notices,
         listed=[
             Listed(each.folder, each.case, each.patient, each.split, examples([each.kept], [each.patient])[0])

@@ -26,7 +26,7 @@ BRATS_REGIONS = {
 
 def region_names(data: Data) -> tuple[str, ...]:
     """Return what is segmented, in the order of the network's outputs: sorted, as in a stored plan."""
-    return tuple(sorted(data.regions) if data.regions else BRATS_REGIONS)
+    return data.region_names
 
 
 def region_codes(

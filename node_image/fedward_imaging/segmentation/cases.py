@@ -77,6 +77,7 @@ def load_cases(
         test=[item for split in splits for item in split.test],
         names={side: [name for split in splits for name in split.names.get(side, ())] for side in (VALIDATION, TEST)},
         listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
+        set_aside=sum(split.set_aside for split in splits),
     )
 
 
@@ -166,7 +167,7 @@ def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
     prepared = prepare(scan.image, scan.affine, plan, truth)
     assert prepared.label is not None
     label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
-    centres = _centres(label.ravel(), len(parts))
+    centres, _ = spread_voxels(label.ravel(), len(parts))
     origin = prepared.origin
     return {
         "image": prepared.image.numpy(),
@@ -191,8 +192,11 @@ def _wrap(plan: Plan, reader: CaseReader, arrays: Arrays) -> _Case:
     return _Case(reader, ())
 
 
-def _centres(label: NDArray[Any], parts: int) -> list[NDArray[np.intp]]:
-    """Return evenly spaced voxels of each part of a flat label map. A list of all would take 8 bytes a voxel."""
+def spread_voxels(label: NDArray[Any], parts: int) -> tuple[list[NDArray[np.intp]], NDArray[np.intp]]:
+    """Return evenly spaced voxels of each part of a flat label map, and the size of each part.
+
+    A list of all voxels would take 8 bytes for each.
+    """
     chunks = [label[start : start + BLOCK_VOXELS] for start in range(0, len(label), BLOCK_VOXELS)]
     counts = np.array([np.bincount(chunk, minlength=parts) for chunk in chunks])
     before = counts.cumsum(axis=0) - counts
@@ -205,4 +209,4 @@ def _centres(label: NDArray[Any], parts: int) -> list[NDArray[np.intp]]:
                 voxels = np.flatnonzero(chunks[number] == part)
                 found.append(number * BLOCK_VOXELS + voxels[own - before[number, part]])
         centres.append(np.concatenate(found))
-    return centres
+    return centres, counts.sum(axis=0)

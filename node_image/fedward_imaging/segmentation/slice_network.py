@@ -12,7 +12,7 @@ import torch
 from torch import nn
 from torch.nn.functional import batch_norm
 
-_SIZE_MULTIPLE = 16
+SIZE_MULTIPLE = 16
 _DEVIATIONS_PER_UNIT = 3.0
 
 
@@ -75,8 +75,8 @@ class SliceNetwork(nn.Module, ABC):
         return logits.reshape(*slices.shape[:2], *logits.shape[1:]).movedim(1, 2 + self.slice_axis)
 
     def _segment_pictures(self, pictures: torch.Tensor) -> torch.Tensor:
-        if any(length % _SIZE_MULTIPLE for length in pictures.shape[2:]):
-            raise ValueError(f"the sides of a slice must be multiples of {_SIZE_MULTIPLE}")
+        if any(length % SIZE_MULTIPLE for length in pictures.shape[2:]):
+            raise ValueError(f"the sides of a slice must be multiples of {SIZE_MULTIPLE}")
         # Convolutions are faster with the channels last, and keep the layout of their input.
         # `contiguous` would leave a single channel as it is.
         return self._segment(pictures.clone(memory_format=torch.channels_last))

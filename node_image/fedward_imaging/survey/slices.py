@@ -17,7 +17,7 @@ from fedward_imaging.survey.measurements import mask_of
 
 EDGE = 320
 """Pixels along the longer edge of a slice."""
-_PLANES = {2: "axial, R to L", 1: "coronal, R to L", 0: "sagittal, A to P"}
+PLANES = {2: "axial, R to L", 1: "coronal, R to L", 0: "sagittal, A to P"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list
     is_flat = scan.labels.shape[2] == 1
     is_labelled = mask_of(scan, colours)
     slices = []
-    for axis, plane in ({2: "2D"} if is_flat else _PLANES).items():
+    for axis, plane in ({2: "2D"} if is_flat else PLANES).items():
         others = [other for other in range(3) if other != axis]
         counts = is_labelled.sum(axis=tuple(others))
         fullest = np.flatnonzero(counts == counts.max())
@@ -50,7 +50,7 @@ def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list
         labels = as_viewed(np.moveaxis(scan.labels, axis, 0)[position], is_2d=is_flat)
         lengths = (spacing * scan.labels.shape)[others]
         width, height = np.maximum(1, np.rint(EDGE * lengths / lengths.max())).astype(int).tolist()
-        pixels = np.array(_grey(values).resize((width, height), Image.Resampling.BILINEAR).convert("RGB"))
+        pixels = np.array(grey_picture(values).resize((width, height), Image.Resampling.BILINEAR).convert("RGB"))
         scaled = np.array(Image.fromarray(labels.astype(np.int32)).resize((width, height), Image.Resampling.NEAREST))
         present = set(np.unique(scaled).tolist())
         shown = tuple(name for name in colours if not present.isdisjoint(scan.legend.get(name, ())))
@@ -61,7 +61,8 @@ def draw_slices(scan: Scan, channel: int, colours: Mapping[str, Colour]) -> list
     return slices
 
 
-def _grey(values: NDArray[np.float32]) -> Image.Image:
+def grey_picture(values: NDArray[np.float32]) -> Image.Image:
+    """Stretch the values of a slice to the range of a picture."""
     # The lowest value is often padding, far below all others.
     measured = values[values > values.min()]
     lower, upper = np.percentile(measured if measured.size else values, [1, 99.5])

@@ -26,7 +26,7 @@ from fedward_protocol.backoff import Backoff
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.files import refusing_when_full
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LOCAL, MODEL, PLAN, SCORES, KeptFile, Receipt
+from fedward_protocol.kept_models import CASES, DEFAULT_KEEP, LABELS, LOCAL, MODEL, PLAN, SCORES, KeptFile, Receipt
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import chunk_data
@@ -253,6 +253,7 @@ def _own_files(token: JobToken, receipt: Receipt) -> dict[str, int]:
         limits[LOCAL] = receipt.model.nbytes
     if token.keep_case_scores:
         limits[CASES] = _MOST_CASES_NBYTES
+        limits[LABELS] = _MOST_CASES_NBYTES
     return limits
 
 

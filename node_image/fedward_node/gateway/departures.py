@@ -29,16 +29,19 @@ class PartSize:
         patients: who have not left.
         has_departures: whether any has left.
         missing: cases of all parts that are deleted, unusable or held back.
+        is_cohort_whole: whether no patient of any part has left or is missing.
     """
 
     patients: int
     has_departures: bool
     missing: int
+    is_cohort_whole: bool = True
 
     @classmethod
     def of(cls, cohort: Cohort, part: Part) -> PartSize:
         has_departures = any(member.has_left and member.part == part for member in cohort.members)
-        return cls(cohort.patients(part), has_departures, cohort.changes.missing)
+        is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
+        return cls(cohort.patients(part), has_departures, cohort.changes.missing, is_whole)
 
 
 class Departures:
@@ -52,6 +55,8 @@ class Departures:
 
         It decides by the trainer's message, because whether `minCases` has left any score can depend on a class.
         """
+        if not size.is_cohort_whole and leaving.summaries.HasField("label_check"):
+            leaving.summaries.ClearField("label_check")  # it describes the training patients too
         if not received.metrics and not received.summaries.histograms:
             return
         cases = max((each.cases for each in received.summaries.moments.values()), default=0)

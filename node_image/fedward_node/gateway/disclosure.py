@@ -11,6 +11,7 @@ from enum import Enum
 
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.job_token import EvaluationLimits, Export, JobToken
+from fedward_protocol.label_check.schedule import is_private
 from fedward_protocol.plan import Filter, Plan
 from fedward_protocol.plan.deep_supervision import covering_heads
 from fedward_protocol.privacy import score_noise
@@ -42,7 +43,7 @@ def _audited(event: str, *facts: str) -> Audited:
     return Audited(event, facts)
 
 
-_SUMMARIES = ("moments", "gains", "histograms", "noisy")
+_SUMMARIES = ("moments", "gains", "histograms", "noisy", "label_check")
 
 RULES: Mapping[str, Rule | Audited] = {
     "Hello.job": Rule.CHOSEN,
@@ -52,6 +53,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.training_cases": _audited("attend", "training_cases"),
     "Hello.validation_cases": _audited("attend", "validation_cases"),
     "Hello.skipped_cases": _audited("attend", "skipped_cases"),
+    "Hello.set_aside_cases": _audited("attend", "set_aside_cases"),
     "Hello.plan": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
     "Progress.round": Rule.CHOSEN,
@@ -129,6 +131,7 @@ class Allowance:
         noise: the guarantee of the scores, which then leave only as noisy sums; None if they are exact.
         has_scores: false if the policy requires noise that the job lacks.
         subgroups: the columns of the job that the policy lists, with the job's values.
+        has_label_check: a code and means from the check of labels leave with the scores.
     """
 
     min_cases: int
@@ -144,6 +147,7 @@ class Allowance:
     noise: NoisyScores | None = None
     has_scores: bool = True
     subgroups: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    has_label_check: bool = False
 
     @classmethod
     def of(
@@ -165,6 +169,7 @@ class Allowance:
         if noise is not None:
             secret.add("casesPerSecond")
         has_valid_noise = not any(score_noise.conflicts(plan))
+        allows_more_than_means = limits.intervals and limits.max_metrics != 0 and limits.max_epsilon is None
         return cls(
             min_cases=min_cases,
             has_updates=not plan.is_external(site),
@@ -179,6 +184,9 @@ class Allowance:
             noise=noise,
             has_scores=has_valid_noise and score_noise.meets_limit(plan, limits.max_epsilon),
             subgroups=_listed_subgroups(plan, limits) if site in plan.test_sites else {},
+            has_label_check=plan.model.is_built_in
+            and allows_more_than_means
+            and not is_private(plan, required_filters),
         )
 
     @classmethod

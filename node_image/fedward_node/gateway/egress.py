@@ -51,6 +51,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
         training_cases=_count(message.training_cases, min_cases),
         validation_cases=_count(message.validation_cases, min_cases),
         skipped_cases=_count(message.skipped_cases, min_cases),
+        set_aside_cases=_count(message.set_aside_cases, min_cases),
     )
 
 

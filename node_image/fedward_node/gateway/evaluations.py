@@ -10,6 +10,7 @@ from pathlib import Path
 from pydantic import JsonValue
 
 from fedward_node.gateway.disclosure import Allowance
+from fedward_node.gateway.label_check import evidence_facts, released_evidence
 from fedward_node.gateway.quota import Quota
 from fedward_protocol.classifier import scored_classes
 from fedward_protocol.datasets.small_groups import is_small_group
@@ -47,8 +48,9 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
     given = Summaries.read(received.summaries)
     given.check(received.metrics)
     is_test = isinstance(leaving, pb.Evaluation) and leaving.test
+    label_check = released_evidence(given.label_check, allowance, plan)
     if is_small_group(patients, min_cases):
-        _replace_scores(leaving, {}, Summaries())
+        _replace_scores(leaving, {}, Summaries(label_check=label_check))
         return
 
     histograms: dict[str, Histogram] = {}
@@ -70,6 +72,7 @@ def release(received: Report, leaving: Report, token: JobToken, plan: Plan, pati
         moments=_of_enough_patients(given.moments, exact, min_cases) if allowance.has_moments else {},
         histograms=histograms if len(histograms) <= allowance.most_classes else {},
         gains=_of_enough_patients(given.gains, exact, min_cases) if is_test and allowance.has_gains else {},
+        label_check=label_check,
     )
     means = {name: _mean(leaving.metrics[name], summaries.moments.get(name), min_cases) for name in exact}
     means |= {
@@ -172,6 +175,8 @@ def summary_facts(leaving: Report, plan: Plan | None = None) -> dict[str, JsonVa
         "gains": {name: list(astuple(each)) for name, each in found.gains.items()},
         "histograms": {name: _histogram_facts(each) for name, each in found.histograms.items()},
     }
+    if found.label_check:
+        facts["label_check"] = evidence_facts(found.label_check)
     if found.noisy:
         facts["noisy"] = {"means": _noisy_facts(found.noisy.means), "classes": _noisy_facts(found.noisy.classes)}
     facts["subgroups"] = [

@@ -96,7 +96,8 @@ class Outgoing:
             hello.training_cases = 0
         if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
             hello.validation_cases = 0
-        cases = {name: getattr(hello, name) for name in ("training_cases", "validation_cases", "skipped_cases")}
+        counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
+        cases = {name: getattr(hello, name) for name in counts}
         await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
         _log.info("trainer connected", extra=cases)
         return hello

@@ -180,6 +180,7 @@ class Agent:
             training_cases=cases.training,
             validation_cases=cases.validation,
             skipped_cases=cases.skipped,
+            set_aside_cases=cases.set_aside,
             plan=self._plan.canonical(),
             packs=True,
         )

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fedward.scores import CaseScores
+from fedward_protocol.label_check.findings import Finding
 from fedward_protocol.plan import Evaluation, metric_name
 from fedward_protocol.scores.known_metrics import by_relevance, is_error
 from fedward_protocol.spreadsheets import csv_text
@@ -15,8 +16,11 @@ _ERROR = "label_error"
 """A classifier's column: the largest distance between a probability and its label."""
 
 
-def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> bytes:
-    """Return the cases of all splits as CSV, by a classifier's error, the job's metric or the most relevant one."""
+def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation, findings: Sequence[Finding] = ()) -> bytes:
+    """Return the cases of all splits as CSV, the most doubtful label first.
+
+    Without a check of labels, they are ordered by a classifier's error, the job's metric or the most relevant one.
+    """
     rows = [row for split, scores in splits.items() for row in _rows(split, scores)]
     columns = list(dict.fromkeys(name for row in rows for name in row))
     metrics = [metric_name(name) for scores in splits.values() for name in scores.values]
@@ -24,9 +28,19 @@ def case_table(splits: Mapping[str, CaseScores], evaluation: Evaluation) -> byte
     less_is_better = evaluation.direction == "minimize" if key == evaluation.metric else is_error(key)
     sign = -1 if less_is_better else 1
     rows.sort(key=lambda row: sign * row[key] if key in row else math.inf)
+    if findings:
+        rows = _with_findings(rows, findings)
+        columns = list(dict.fromkeys(["case", "patient", "split", *columns, "doubt", "note"]))
 
     cells = [[row.get(column) for column in columns] for row in rows]
     return csv_text([columns, *cells]).encode("utf-8-sig", errors="backslashreplace")
+
+
+def _with_findings(rows: list[dict[str, Any]], findings: Sequence[Finding]) -> list[dict[str, Any]]:
+    """Return a row for each finding, with the delivered model's scores if it has any, and then the other rows."""
+    scored = {(row["case"], row["split"]): row for row in rows}
+    checked = [each.model_dump(exclude={"pictures"}) | scored.pop((each.case, each.split), {}) for each in findings]
+    return [*checked, *scored.values()]
 
 
 def _rows(split: str, scores: CaseScores) -> list[dict[str, Any]]:

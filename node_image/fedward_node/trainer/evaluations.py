@@ -16,6 +16,7 @@ from fedward_node.trainer.decisions import decided
 from fedward_node.trainer.program import Result
 from fedward_node.trainer.subgroups import add_subgroups
 from fedward_protocol.files import write_file
+from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, metric_name
 from fedward_protocol.privacy.score_noise import noisy_metrics
@@ -39,6 +40,7 @@ class Evaluations:
     def __init__(self, state: Path, plan: Plan) -> None:
         self._plan = plan
         self._table = state / TABLE
+        self._findings = findings_path(state)
         # By job, not by plan: a run with added rounds may deliver a model of the earlier ones.
         self._scores = state / "scores" / metric_name(plan.job.uid)
         self._tests = state / plan.digest().hex()[:16] / "tests"
@@ -72,6 +74,9 @@ class Evaluations:
                 evaluation.summaries.CopyFrom(Summaries(moments, scores.histograms()).message())
             if is_test:
                 add_subgroups(evaluation, scores, self._plan)
+        # It is repeated with each evaluation, because the hub drops an update that comes late.
+        if findings := read_findings(self._findings, self._plan):
+            evaluation.summaries.label_check.CopyFrom(findings.evidence.message())
         return evaluation
 
     def scores(self, model_digest: bytes, split: str) -> CaseScores | None:
@@ -102,10 +107,11 @@ class Evaluations:
         thresholds = thresholds or {}
         found = {split: self.scores(model_digest, split) for split in ("validation", "test")}
         splits = {split: decided(each, self._plan, thresholds) for split, each in found.items() if each and each.cases}
-        if not splits:
+        findings = read_findings(self._findings, self._plan)
+        if not splits and findings is None:
             self._table.unlink(missing_ok=True)
             return None
-        write_file(self._table, case_table(splits, self._plan.evaluation))
+        write_file(self._table, case_table(splits, self._plan.evaluation, findings.cases if findings else ()))
         return self._table
 
     def _path(self, model_digest: bytes, split: str) -> Path:

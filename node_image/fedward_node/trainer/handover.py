@@ -12,7 +12,8 @@ import grpc
 from fedward_node.trainer.session import GatewayClient, explain
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.files import digest_file, write_file
-from fedward_protocol.kept_models import CASES, LOCAL, SCORES, Score, Scores
+from fedward_protocol.kept_models import CASES, LABELS, LOCAL, SCORES, Score, Scores
+from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import CHUNK
 from fedward_protocol.wire import federation_pb2 as pb
@@ -48,6 +49,8 @@ class Handover:
                 await self._send(SCORES, self._state / SCORES, delivered)
             if CASES in finish.kept_files and table is not None:
                 await self._send(CASES, table, delivered)
+            if LABELS in finish.kept_files and findings_path(self._state).exists():
+                await self._send(LABELS, findings_path(self._state), delivered)
         except OSError as error:
             _log.error("the site's own files are not kept with the model: %s", error)
 

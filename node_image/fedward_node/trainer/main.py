@@ -25,6 +25,7 @@ from fedward_node.trainer.launch import create_first_model
 from fedward_node.trainer.program import FreshPodError, ProgramProcess
 from fedward_protocol import job_token, logs
 from fedward_protocol.datasets import enrolment
+from fedward_protocol.label_check.findings import findings_path
 from fedward_protocol.plan import Data, Plan, explain_unreadable
 from fedward_protocol.probes import keep_chunk_buffers, write_termination_message
 from fedward_protocol.quantities import FRESH_PODS, PROCESSES, invalid_variables, read_variable
@@ -102,6 +103,7 @@ def _run(chosen: argparse.Namespace) -> int:
                 processes=read_variable(PROCESSES) or None,
                 has_fresh_pods=bool(read_variable(FRESH_PODS)),
                 min_cases=token.min_cases,
+                label_findings=findings_path(chosen.state).absolute(),
             )
             os.environ[enrolment.VARIABLE] = str(enrolment.CohortFolder.of_trainer(chosen.state).path)
             assignment = Assignment(

@@ -53,6 +53,7 @@ class Cases:
     training: int
     validation: int
     skipped: int
+    set_aside: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +146,7 @@ class ProgramProcess:
         has_fresh_pods: whether the operator replaces this pod on request.
         watchdog: decides when the program hangs.
         min_cases: of the hospital's policy.
+        label_findings: the file for the check of labels; None for no check.
     """
 
     def __init__(
@@ -158,12 +160,20 @@ class ProgramProcess:
         has_fresh_pods: bool = False,
         watchdog: Watchdog | None = None,
         min_cases: int = 0,
+        label_findings: Path | None = None,
     ) -> None:
         state.mkdir(parents=True, exist_ok=True)
         self._plan, self._state = plan, state
         self._processes, self._has_fresh_pods = processes, has_fresh_pods
         self._watchdog = watchdog or Watchdog(least_silence_s(plan.rounds.deadline_s))
-        self._job = Job(plan.model_dump(mode="json", by_alias=True), site, tuple(folders), state, min_cases=min_cases)
+        self._job = Job(
+            plan.model_dump(mode="json", by_alias=True),
+            site,
+            tuple(folders),
+            state,
+            min_cases=min_cases,
+            label_findings=label_findings,
+        )
         self._process: asyncio.subprocess.Process | None = None
         self._folder = Path()
         self._watching: asyncio.Task[None]

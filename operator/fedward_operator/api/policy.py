@@ -333,8 +333,9 @@ class SitePolicySpec(Resource):
     )
     keep_case_scores: bool | None = Field(
         None,
-        description="Keep the scores of single cases with each model. They name cases, are stored on the gateway's "
-        "volume, and are not sent to the hub. A change restarts running trainers",
+        description="Keep the scores of single cases with each model, and pictures of those with the most "
+        "doubtful labels. They name cases, are stored on the gateway's volume, and are not sent to the hub. A change "
+        "restarts running trainers",
     )
     retention_days: int | None = Field(
         None,

@@ -15,6 +15,7 @@ from fedward_operator.hub.cache import FederatedJobView, HubCaches
 from fedward_operator.hub.losses import read_losses
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.status import inherited_task, with_inherited_task
+from fedward_protocol.label_check.verdicts import SUSPECT
 from fedward_protocol.scores.known_metrics import direction_of
 
 _MOST_METRICS = 6000
@@ -50,6 +51,7 @@ class Results:
             yield "job_evaluated_round", key, status["evaluatedRound"]
         if "model" in status:
             yield "job_model_round", key, status["model"]["round"]
+        yield from _label_samples(key, status)
         selection = _selection_of(job)
         if selection is None:
             return
@@ -61,6 +63,12 @@ class Results:
         if len(metrics) <= self._room:  # all or none, or a dashboard could name the wrong site as the worst
             self._room -= len(metrics)
             yield from metrics
+
+
+def _label_samples(key: tuple[str, str], status: Mapping[str, Any]) -> Iterator[Sample]:
+    for site in status.get("sites", ()):
+        if reason := site.get("labelCheck", {}).get("reason"):
+            yield "job_site_labels_doubtful", (*key, site["name"], reason), reason in SUSPECT
 
 
 def _metric_samples(key: tuple[str, str], status: Mapping[str, Any], selection: _Selection) -> Iterator[Sample]:

@@ -23,6 +23,7 @@ from fedward_operator.api.unused_gpus import unused_gpus_warning
 from fedward_operator.conditions import Finding, find
 from fedward_operator.hub import cautions
 from fedward_operator.hub.children import Manifest
+from fedward_operator.hub.label_check import labels_condition, site_verdict
 from fedward_operator.hub.observed import ENDED, Decision, Observed, Stage, Status, Tracker
 from fedward_operator.hub.planning import evaluation_of
 from fedward_operator.hub.queue import Standing, standing_of
@@ -243,6 +244,7 @@ def _site(seen: Observed, stage: Stage, name: str, before: Status, progress: pb.
         "metrics": (_shown(means, seen.spec, most_metrics) if progress else before.get("metrics")) or None,
         "evaluatedRound": _evaluated_round(progress, before),
         "reason": reason or None,
+        "labelCheck": site_verdict(progress, before),
     }
     return {key: value for key, value in site.items() if value is not None}
 
@@ -303,6 +305,8 @@ def _findings(seen: Observed, decision: Decision, standing: Standing, sites: Seq
         yield Finding("DatasetsValid", True, reasons.WARNINGS_FOUND if warnings else reasons.NOTHING_WRONG, warnings)
     if seen.notes.cautions:
         yield Finding(cautions.CONDITION, False, reasons.SETTINGS_DOUBTFUL, seen.notes.cautions)
+    if labels := labels_condition(sites):
+        yield labels
     tracked = tracked_condition(seen.spec, seen.status, seen.tracker, ended=stage in ENDED)
     if tracked is not None:
         yield tracked

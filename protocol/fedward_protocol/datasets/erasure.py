@@ -12,9 +12,10 @@ from functools import partial
 from pathlib import Path
 
 from fedward_protocol.datasets.cohort import Cohort, pseudonym
+from fedward_protocol.kept_models import LABELS, LABELS_PAGE
 from fedward_protocol.spreadsheets import copied_csv
 
-LABEL_FILES = ("labels.html", "label-check.json")
+LABEL_FILES = (LABELS_PAGE, LABELS)
 """The check of labels has names and pictures in these, and in its folder. They are deleted whole."""
 LABEL_FOLDER = "label-check"
 

@@ -11,6 +11,7 @@ from pydantic import (
 from fedward_protocol.datasets.classes import LONGEST_NAME, MOST_CLASSES, MOST_TARGETS
 from fedward_protocol.plan.applicability import AppliesTo
 from fedward_protocol.plan.base import MOST_REGIONS, Frozen, Name, RegionName, is_unset
+from fedward_protocol.scores import brats
 from fedward_protocol.tasks import CLASSIFICATION, SEGMENTATION, TASKS_WITH_TARGETS
 
 
@@ -129,6 +130,11 @@ class Data(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+
+    @property
+    def region_names(self) -> tuple[str, ...]:
+        """What is segmented, in the order of the network's outputs: sorted, as in a stored plan."""
+        return tuple(sorted(self.regions) if self.regions else brats.NAMES)
 
     @property
     def has_classes(self) -> bool:

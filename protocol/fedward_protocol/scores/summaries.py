@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 
+from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.plan.evaluation import MOST_SUBGROUP_COLUMNS, MOST_SUBGROUPS
 from fedward_protocol.reasons import Reason, RefusedError
@@ -26,6 +27,7 @@ class Summaries:
         gains: each metric's sums for the delivered model minus the model that the site trained alone.
         noisy: replaces all of these in a job with `evaluation.noise`.
         subgroups: of a test with `evaluation.subgroups`.
+        label_check: the site's latest, which may be of an earlier model.
     """
 
     moments: Mapping[str, Moments] = field(default_factory=dict)
@@ -33,6 +35,7 @@ class Summaries:
     gains: Mapping[str, Moments] = field(default_factory=dict)
     noisy: NoisySummary = field(default_factory=NoisySummary)
     subgroups: tuple[SubgroupSums, ...] = ()
+    label_check: Evidence | None = None
 
     @classmethod
     def read(cls, message: pb.Summaries) -> Summaries:
@@ -43,6 +46,7 @@ class Summaries:
             {name: _moments(each) for name, each in sorted(message.gains.items())},
             NoisySummary(_noisy(message.noisy_means), _noisy(message.noisy_classes)),
             tuple(map(_subgroup, message.subgroups)),
+            label_check=Evidence.read(message.label_check) if message.HasField("label_check") else None,
         )
 
     def message(self) -> pb.Summaries:
@@ -54,6 +58,7 @@ class Summaries:
             noisy_means={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.means.items()},
             noisy_classes={name: pb.NoisySums(**asdict(each)) for name, each in self.noisy.classes.items()},
             subgroups=[pb.SubgroupSums(**asdict(each)) for each in self.subgroups],
+            label_check=self.label_check.message() if self.label_check else None,
         )
 
     def check(self, metrics: Mapping[str, object]) -> None:

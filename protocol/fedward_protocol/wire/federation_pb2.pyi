@@ -207,6 +207,7 @@ class Summaries(_message.Message):
     NOISY_CLASSES_FIELD_NUMBER: _builtins.int
     CASES_FIELD_NUMBER: _builtins.int
     SUBGROUPS_FIELD_NUMBER: _builtins.int
+    LABEL_CHECK_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def moments(self) -> _containers.MessageMap[_builtins.str, Global___Moments]:
         """by metric"""
@@ -237,6 +238,10 @@ class Summaries(_message.Message):
     def subgroups(self) -> _containers.RepeatedCompositeFieldContainer[Global___SubgroupSums]:
         """only in a test; the gateway computes them from `cases`"""
 
+    @_builtins.property
+    def label_check(self) -> Global___LabelCheck:
+        """the site's latest, which may be of an earlier model"""
+
     def __init__(
         self,
         *,
@@ -247,14 +252,131 @@ class Summaries(_message.Message):
         noisy_classes: _abc.Mapping[_builtins.str, Global___NoisySums] | None = ...,
         cases: Global___SingleCases | None = ...,
         subgroups: _abc.Iterable[Global___SubgroupSums] | None = ...,
+        label_check: Global___LabelCheck | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "label_check", b"label_check"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "histograms", b"histograms", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cases", b"cases", "gains", b"gains", "histograms", b"histograms", "label_check", b"label_check", "moments", b"moments", "noisy_classes", b"noisy_classes", "noisy_means", b"noisy_means", "subgroups", b"subgroups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Summaries: _TypeAlias = Summaries  # noqa: Y015
+
+@_typing.final
+class LabelCheck(_message.Message):
+    """How well a site's labels agree with the model; fedward_protocol.label_check.evidence describes the fields."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class Estimate(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        MEAN_FIELD_NUMBER: _builtins.int
+        ERROR_FIELD_NUMBER: _builtins.int
+        PATIENTS_FIELD_NUMBER: _builtins.int
+        mean: _builtins.float
+        error: _builtins.float
+        patients: _builtins.int
+        """from the trainer to its gateway, which does not pass it on"""
+        def __init__(
+            self,
+            *,
+            mean: _builtins.float = ...,
+            error: _builtins.float = ...,
+            patients: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "mean", b"mean", "patients", b"patients"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class SizesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___LabelCheck.Estimate: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___LabelCheck.Estimate | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
+    AGREEMENT_FIELD_NUMBER: _builtins.int
+    CONFIDENT_AGREEMENT_FIELD_NUMBER: _builtins.int
+    SIZES_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    CAUSE_PATIENTS_FIELD_NUMBER: _builtins.int
+    SWAPPED_FIELD_NUMBER: _builtins.int
+    IS_OF_CLASSES_FIELD_NUMBER: _builtins.int
+    is_complete: _builtins.bool
+    cause: _builtins.str
+    cause_patients: _builtins.int
+    """from the trainer to its gateway, which does not pass it on"""
+    is_of_classes: _builtins.bool
+    @_builtins.property
+    def agreement(self) -> Global___LabelCheck.Estimate: ...
+    @_builtins.property
+    def confident_agreement(self) -> Global___LabelCheck.Estimate: ...
+    @_builtins.property
+    def sizes(self) -> _containers.MessageMap[_builtins.str, Global___LabelCheck.Estimate]: ...
+    @_builtins.property
+    def swapped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        is_complete: _builtins.bool = ...,
+        agreement: Global___LabelCheck.Estimate | None = ...,
+        confident_agreement: Global___LabelCheck.Estimate | None = ...,
+        sizes: _abc.Mapping[_builtins.str, Global___LabelCheck.Estimate] | None = ...,
+        cause: _builtins.str = ...,
+        cause_patients: _builtins.int = ...,
+        swapped: _abc.Iterable[_builtins.str] | None = ...,
+        is_of_classes: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["agreement", b"agreement", "confident_agreement", b"confident_agreement"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agreement", b"agreement", "cause", b"cause", "cause_patients", b"cause_patients", "confident_agreement", b"confident_agreement", "is_complete", b"is_complete", "is_of_classes", b"is_of_classes", "sizes", b"sizes", "swapped", b"swapped"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LabelCheck: _TypeAlias = LabelCheck  # noqa: Y015
+
+@_typing.final
+class LabelVerdict(_message.Message):
+    """What the hub concludes from it; `reason` is a code from fedward_protocol.label_check.verdicts."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REASON_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    reason: _builtins.str
+    message: _builtins.str
+    def __init__(
+        self,
+        *,
+        reason: _builtins.str = ...,
+        message: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LabelVerdict: _TypeAlias = LabelVerdict  # noqa: Y015
 
 @_typing.final
 class SubgroupSums(_message.Message):
@@ -764,6 +886,7 @@ class Hello(_message.Message):
     VALIDATION_CASES_FIELD_NUMBER: _builtins.int
     SKIPPED_CASES_FIELD_NUMBER: _builtins.int
     PLAN_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_CASES_FIELD_NUMBER: _builtins.int
     PACKS_FIELD_NUMBER: _builtins.int
     site: _builtins.str
     software: _builtins.str
@@ -774,6 +897,8 @@ class Hello(_message.Message):
     """unreadable, left out as the plan's policy says"""
     plan: _builtins.bytes
     """canonical JSON; from the trainer to its gateway, which does not pass it on"""
+    set_aside_cases: _builtins.int
+    """left out by a person at the hospital"""
     packs: _builtins.bool
     """trainer and gateway can write packed updates (fedward_protocol.encodings.packed)"""
     @_builtins.property
@@ -791,11 +916,12 @@ class Hello(_message.Message):
         validation_cases: _builtins.int = ...,
         skipped_cases: _builtins.int = ...,
         plan: _builtins.bytes = ...,
+        set_aside_cases: _builtins.int = ...,
         packs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "versions", b"versions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["job", b"job", "packs", b"packs", "plan", b"plan", "set_aside_cases", b"set_aside_cases", "site", b"site", "skipped_cases", b"skipped_cases", "software", b"software", "training_cases", b"training_cases", "validation_cases", b"validation_cases", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2152,6 +2278,8 @@ class SiteStatus(_message.Message):
     REFUSALS_FIELD_NUMBER: _builtins.int
     EVALUATED_ROUND_FIELD_NUMBER: _builtins.int
     AWAITED_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_CASES_FIELD_NUMBER: _builtins.int
+    LABEL_CHECK_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: _builtins.str
     """Absent, Attending, Training, Submitted, Lost, Failed"""
@@ -2170,12 +2298,15 @@ class SiteStatus(_message.Message):
     """the round of the model that metrics describe"""
     awaited: _builtins.bool
     """its trainer has work that it can do while no other site is connected"""
+    set_aside_cases: _builtins.int
     @_builtins.property
     def progress(self) -> Global___Progress: ...
     @_builtins.property
     def metrics(self) -> _containers.MessageMap[_builtins.str, Global___MeanMetric]:
         """of the last model that it evaluated, once that evaluation is complete"""
 
+    @_builtins.property
+    def label_check(self) -> Global___LabelVerdict: ...
     def __init__(
         self,
         *,
@@ -2194,10 +2325,12 @@ class SiteStatus(_message.Message):
         refusals: _builtins.int = ...,
         evaluated_round: _builtins.int | None = ...,
         awaited: _builtins.bool = ...,
+        set_aside_cases: _builtins.int = ...,
+        label_check: Global___LabelVerdict | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round", "awaited", b"awaited", "bytes_down", b"bytes_down", "bytes_up", b"bytes_up", "evaluated_round", b"evaluated_round", "label_check", b"label_check", "last_seen", b"last_seen", "metrics", b"metrics", "name", b"name", "progress", b"progress", "reason", b"reason", "refusals", b"refusals", "round", b"round", "set_aside_cases", b"set_aside_cases", "skipped_cases", b"skipped_cases", "state", b"state", "training_cases", b"training_cases", "validation_cases", b"validation_cases"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__evaluated_round: _TypeAlias = _typing.Literal["evaluated_round"]  # noqa: Y015
     _WhichOneofArgType__evaluated_round: _TypeAlias = _typing.Literal["_evaluated_round", b"_evaluated_round"]  # noqa: Y015

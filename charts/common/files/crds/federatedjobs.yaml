@@ -1384,6 +1384,21 @@ spec:
                       type: integer
                       description: Round of that model
                       minimum: 0
+                    labelCheck:
+                      type: object
+                      description: Verdict on the labels of the site
+                      required:
+                      - reason
+                      properties:
+                        reason:
+                          type: string
+                          description: For example MasksMirrored, ModelPoorAtSite or NoCommonFault
+                          pattern: ^[A-Za-z]{1,64}$
+                        message:
+                          type: string
+                          description: Explanation, and what to ask the hospital
+                          default: ''
+                          maxLength: 512
               conditions:
                 type: array
                 description: Conditions

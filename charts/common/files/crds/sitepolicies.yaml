@@ -611,8 +611,9 @@ spec:
                 maximum: 1000
               keepCaseScores:
                 type: boolean
-                description: Keep the scores of single cases with each model. They name cases, are stored on the gateway's
-                  volume, and are not sent to the hub. A change restarts running trainers
+                description: Keep the scores of single cases with each model, and pictures of those with the most doubtful
+                  labels. They name cases, are stored on the gateway's volume, and are not sent to the hub. A change restarts
+                  running trainers
               retentionDays:
                 type: integer
                 description: Days after a job last ran here, after which its trainer's volume, its scores of single cases

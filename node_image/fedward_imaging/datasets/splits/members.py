@@ -9,6 +9,7 @@ from typing import Any, cast
 
 from fedward_imaging.datasets.cases import Case, Checked, Folder, Notice, T
 from fedward_imaging.datasets.splits.patients import case_patients
+from fedward_imaging.datasets.splits.set_aside import set_aside
 from fedward_protocol.datasets.cohort import Part
 from fedward_protocol.datasets.consent_columns import TABLES, dissent_in
 from fedward_protocol.datasets.enrolment import Candidate, Enrolment
@@ -44,6 +45,10 @@ def check_members(
     wanted = [is_wanted and is_counted for is_wanted, is_counted in zip(wanted, counted, strict=True)]
     if not any(wanted):
         raise RefusedError(Reason.DATASET_EMPTY, "no case of the job has a class; restore the labels, or add some")
+    aside = set_aside(folder)
+    wanted = [each and case.name not in aside for case, each in zip(folder.cases, wanted, strict=True)]
+    if not any(wanted):
+        raise RefusedError(Reason.DATASET_EMPTY, 'all cases are set aside; shorten "setAside" in dataset.json')
     checked = iter(check(replace(folder, cases=tuple(compress(folder.cases, wanted)))))
     return [
         next(checked) if is_wanted else Checked(case, problem=_NOT_READ)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -15,6 +16,7 @@ from fedward_imaging.classification.feature_store import FeatureStore
 from fedward_imaging.classification.fine_tuning import fine_tune, try_step
 from fedward_imaging.classification.head_check import calibrate_head
 from fedward_imaging.classification.inference import FrozenFeatures, network_logits
+from fedward_imaging.classification.label_check import check_classes
 from fedward_imaging.classification.network import Network
 from fedward_imaging.classification.private_fit import PrivateFit
 from fedward_imaging.classification.scores import score_cases
@@ -27,6 +29,7 @@ from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.pretrained import find_weights
 from fedward_imaging.training.stepping import Precision
+from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.private_sums import PrivateSums
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol import classifier
@@ -36,6 +39,9 @@ from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.pretrained import DINOV2_SMALL
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import VALIDATION_PROFILE
+
+_SAMPLE = 300
+"""The cases in the early check of labels."""
 
 
 def main() -> None:
@@ -75,8 +81,11 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     samples = len({each.patient for each in counted}) if is_private else len(counted)
     groups = CaseGroups(job, plan)
     described = describable(cases.listed, VALIDATION, job.min_cases)
+    compare = partial(check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan)
+    labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
     for task in _connect(tensors, cases, samples):
         task.load(tensors)
+        labels.run_if_due(task)
         if task.tests:
             store.delete()  # a program that trains alone is killed after its test
             task.submit_test(groups.add_to(score(cases.test)))
@@ -145,8 +154,11 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     calibration = Calibration(plan, cases.listed, lambda example: example.kept(), job.min_cases)
     counted = _counted_for_training(cases)
     trained = cases.training or counted
+    compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan)
+    labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
     for task in _connect(network, cases, len(counted)):
         task.load(network)
+        labels.run_if_due(task)
         if task.tests:
             task.submit_test(groups.add_to(score(cases.test, task)))
             continue
@@ -168,6 +180,7 @@ def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int) -> 
         model, training_cases=samples, validation_cases=validation, skipped_cases=cases.skipped
     )
     federation.test_cases = len(cases.test)
+    federation.set_aside_cases = cases.set_aside
     return federation
 
 

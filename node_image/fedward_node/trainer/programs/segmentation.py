@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import math
+from functools import partial
 from typing import Any
 
 import torch
@@ -17,6 +18,7 @@ from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_imaging.training.stepping import Precision
 from fedward_node.trainer.programs.dp_sgd import DpSgd
+from fedward_node.trainer.programs.label_check import LabelCheck
 from fedward_node.trainer.programs.subgroups import CaseGroups
 from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
@@ -27,6 +29,7 @@ with without_optional_packages():
     from fedward_imaging.segmentation.cases import Item, load_cases
     from fedward_imaging.segmentation.examples import write_examples
     from fedward_imaging.segmentation.inference import predict, slices_of
+    from fedward_imaging.segmentation.label_check.masks import check_masks
     from fedward_imaging.segmentation.networks import NETWORKS, build_network, check_network, initialise
     from fedward_imaging.segmentation.training import SAVE_EVERY_S, train, try_step
     from fedward_imaging.segmentation.transforms import Examples
@@ -50,6 +53,10 @@ __all__ = [
     "train",
     "write_examples",
 ]
+
+_SAMPLE_OF_PICTURES = 100
+_SAMPLE_OF_VOLUMES = 20
+"""The cases in the early check of labels."""
 
 
 def main() -> None:
@@ -75,6 +82,9 @@ def main() -> None:
         network, training_cases=len(cases.training), validation_cases=len(cases.validation), skipped_cases=cases.skipped
     )
     federation.test_cases = len(cases.test)
+    federation.set_aside_cases = cases.set_aside
+    sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
+    labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None
     precision = Precision.of(network, plan.training)
     calibration = Calibration(plan, cases.listed, lambda item: slices_of(item()["image"], plan), job.min_cases)
@@ -82,6 +92,7 @@ def main() -> None:
         task.load(network)
         repair_variances(network)
         tally = new_tally(network, plan)
+        labels.run_if_due(task)
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
             task.submit_test(groups.add_to(scores))

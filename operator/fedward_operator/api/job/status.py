@@ -14,6 +14,14 @@ MetricName = Annotated[str, Field(max_length=64)]
 MOST_JOB_METRICS = 2 * MOST_REGIONS + MOST_METRICS
 MOST_CHOICES = 64
 LONGEST_CHOICE = 512
+LONGEST_VERDICT = 512
+
+
+class LabelCheckInStatus(Resource):
+    """What the comparison of a site's labels with the model has shown."""
+
+    reason: CamelCase = Field(description="For example MasksMirrored, ModelPoorAtSite or NoCommonFault")
+    message: str = Field("", max_length=LONGEST_VERDICT, description="Explanation, and what to ask the hospital")
 
 
 class SiteInJob(Resource):
@@ -31,6 +39,7 @@ class SiteInJob(Resource):
         description="Metrics of the last model that it evaluated; of more than 64, the report has the others",
     )
     evaluated_round: int | None = Field(None, ge=0, description="Round of that model")
+    label_check: LabelCheckInStatus | None = Field(None, description="Verdict on the labels of the site")
 
 
 class ModelInStatus(Resource):

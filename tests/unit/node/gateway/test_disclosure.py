@@ -15,7 +15,18 @@ COVERED_AS_A_WHOLE = {
     "JobRef": {"uid", "attempt"},
     "VersionRange": {"lowest", "highest"},
     "MeanMetric": {"sum", "count"},
-    "Summaries": {"moments", "histograms", "gains", "noisy_means", "noisy_classes", "cases", "subgroups"},
+    "Summaries": {
+        "moments",
+        "histograms",
+        "gains",
+        "noisy_means",
+        "noisy_classes",
+        "cases",
+        "subgroups",
+        "label_check",
+    },
+    "LabelCheck": {"is_complete", "agreement", "confident_agreement", "sizes", "cause", "cause_patients", "swapped"},
+    "Estimate": {"mean", "error", "patients"},
     "SubgroupSums": {"column", "value", "name", "moments", "positive", "negative", "auc", "noisy"},
     "Decisions": {"patients", "cases", "correct"},
     "NoisySums": {"values", "deviation"},
@@ -64,7 +75,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
     await call.write(pb.SiteMessage(failure=pb.Refusal(reason="TrainingFailed")))
     await hub.receive("failure")
     call.cancel()
-    empty = {"moments", "gains", "histograms", "noisy", "subgroups"}  # recorded if there are any
+    empty = {"moments", "gains", "histograms", "noisy", "subgroups", "label_check"}  # recorded if there are any
     for rule in RULES.values():
         if isinstance(rule, Audited):
             assert set(rule.facts) - empty <= site.audit.of(rule.event)[0].keys()

@@ -419,3 +419,22 @@ def test_means_that_overflow_and_empty_metrics_are_omitted():
     job.after(10, **running(metrics={}))
     assert "metrics" not in job.status
     assert not [site for site in job.status["sites"] if "metrics" in site]
+
+
+@pytest.mark.parametrize(
+    ("code", "condition"),
+    [
+        ("MasksMirrored", ("True", "LabelsDisagree")),
+        ("NoCommonFault", ("False", "NoCommonFault")),
+        ("ModelTooWeak", ("Unknown", "LabelsNotJudged")),
+        ("", ("Unknown", "LabelsNotJudged")),
+    ],
+)
+def test_the_labels_count_as_sound_only_if_every_site_was_judged_and_that_outlasts_the_aggregator(code, condition):
+    reported = progress()
+    for site in reported.sites:
+        site.label_check.reason = code if site.name == "north" else "NoCommonFault"
+    job = SimulatedJob().started().after(10, **RUNNING | {"progress": reported})
+
+    assert job.condition("LabelsDoubtful") == condition
+    assert job.after(10, **RUNNING | {"progress": None}).condition("LabelsDoubtful") == condition

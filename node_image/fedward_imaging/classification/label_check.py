@@ -1,0 +1,112 @@
+"""Compare the classes that a site has given its cases with the probabilities of the federated model."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from statistics import fmean
+from typing import Any
+
+import numpy as np
+
+from fedward_imaging.classification.logistic import Floats, log_probabilities
+from fedward_imaging.datasets.cases import TRAINING
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.examples import Example
+from fedward_imaging.label_check.ranking import Doubt, by_patient
+from fedward_protocol.classifier import logit_counts
+from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence, label_names
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import Reason, RefusedError
+
+_STANDARD_ERRORS = 3.0
+_ERROR_STEP = 0.05
+"""The standard error follows from the sizes of the classes, so it is rounded up to a multiple of this."""
+_SWAPPED = -0.3
+"""The agreement, 2 × AUC - 1, below which two classes count as swapped."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Prediction:
+    """A case's given classes and the log probabilities of all classes, both by their position in `label_names`."""
+
+    given: frozenset[int]
+    logarithms: Floats
+    is_held_out: bool
+
+
+def check_classes(
+    logits_of: Callable[[Example[Any]], Floats], plan: Plan, cases: Iterable[Listed[Example[Any]]]
+) -> tuple[list[Doubt], Evidence]:
+    """Return the doubt about each case, and the evidence about the site.
+
+    Raises:
+        RefusedError: a case can no longer be read, or the model's output is not finite.
+    """
+    ends = itertools.accumulate(map(len, (plan.data.wanted_classes or {}).values()), initial=0)
+    targets = [range(start, end) for start, end in itertools.pairwise(ends)]
+    names = label_names(plan)
+    predictions = []
+    for case in cases:
+        logits = logits_of(case.kept)
+        if not np.isfinite(logits).all():
+            raise RefusedError(Reason.TRAINING_FAILED, "the model's output is not finite")
+        known = (target[own] for target, own in zip(targets, case.kept.classes, strict=True) if own is not None)
+        logarithms = np.hstack(log_probabilities(logits[None], logit_counts(plan.data)))[0]
+        predictions.append((case, _Prediction(frozenset(known), logarithms, case.split != TRAINING)))
+    doubts = [_doubt(case, prediction, targets, names) for case, prediction in predictions]
+    patients = by_patient(predictions)
+    of_all = _evidence(patients, targets, names)
+    # Even a linear head learns the swapped classes of a small site. So training cases can accuse it, but not clear it.
+    held_out = [[each for each in own if each.is_held_out] for own in patients]
+    return doubts, of_all if of_all.cause else _evidence(held_out, targets, names)
+
+
+def _doubt(case: Listed[Any], prediction: _Prediction, targets: Sequence[range], names: Sequence[str]) -> Doubt:
+    probabilities = np.exp(prediction.logarithms)
+    given = min(prediction.given, key=lambda label: probabilities[label])
+    likeliest = max(next(each for each in targets if given in each), key=lambda label: probabilities[label])
+    note = ""
+    if likeliest != given:
+        note = f"The label is {names[given]}, but the model gives {names[likeliest]} {probabilities[likeliest]:.0%}."
+    return Doubt(case, 1 - float(probabilities[given]), note)
+
+
+def _evidence(patients: Sequence[Sequence[_Prediction]], targets: Sequence[range], names: Sequence[str]) -> Evidence:
+    """Judge a site by how the model orders its patients, which does not depend on how common a class is there."""
+    pairs = dict(_agreements(patients, targets))
+    if not pairs:
+        return Evidence()
+    agreement = Estimate(
+        fmean(each.mean for each in pairs.values()),
+        _ERROR_STEP * math.ceil(fmean(each.error for each in pairs.values()) / _ERROR_STEP),
+        min(each.patients for each in pairs.values()),
+    )
+    evidence = Evidence(agreement=agreement, is_of_classes=True)
+    for pair, each in sorted(pairs.items(), key=lambda item: item[1].mean):
+        if each.mean < min(_SWAPPED, -_STANDARD_ERRORS * each.error):
+            swapped = tuple(names[label] for label in pair)
+            return replace(evidence, cause=Cause.SWAPPED, cause_patients=each.patients, swapped=swapped)
+    return evidence
+
+
+def _agreements(
+    patients: Sequence[Sequence[_Prediction]], targets: Sequence[range]
+) -> Iterator[tuple[tuple[int, int], Estimate]]:
+    """Yield 2 × AUC - 1 for each two classes of a target. It counts as a figure of the smaller class's patients."""
+    members: dict[int, list[Floats]] = {}
+    for cases in patients:
+        for label in frozenset[int]().union(*(each.given for each in cases)):
+            own = [each.logarithms for each in cases if label in each.given]
+            members.setdefault(label, []).append(np.mean(own, axis=0))
+    tables = {label: np.stack(rows) for label, rows in members.items() if len(rows) >= FEWEST_PATIENTS}
+    for target in targets:
+        for one, other in itertools.combinations(filter(tables.__contains__, target), 2):
+            first, second = (np.sort(tables[label][:, one] - tables[label][:, other]) for label in (one, other))
+            twice_the_wins = np.searchsorted(second, first, "left") + np.searchsorted(second, first, "right")
+            agreement = float(twice_the_wins.mean()) / len(second) - 1
+            # That of the Mann-Whitney statistic for labels that have nothing to do with the model.
+            error = math.sqrt((len(first) + len(second) + 1) / (3 * len(first) * len(second)))
+            yield (one, other), Estimate(agreement, error, min(len(first), len(second)))

@@ -1,0 +1,60 @@
+"""Order a site's cases by how doubtful their labels are, and group them by patient."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+from fedward_imaging.datasets.cases import TEST
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.label_check.pictures import MOST_CASES, Section, draw_case
+from fedward_protocol.label_check.findings import Finding
+from fedward_protocol.plan import Plan
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Doubt:
+    """How firmly the model contradicts one case's label, from 0 to 1, what looks wrong, and where it shows."""
+
+    case: Listed[Any]
+    value: float
+    note: str
+    sections: Sequence[Section] = ()
+
+
+def ranked(doubts: Iterable[Doubt], plan: Plan, on_picture: Callable[[], object]) -> tuple[Finding, ...]:
+    """Return the findings, the most doubtful first and with pictures. `on_picture` is called before each is drawn."""
+    findings = []
+    for rank, doubt in enumerate(sorted(doubts, key=lambda each: -each.value)):
+        listed = doubt.case
+        if has_pictures := rank < MOST_CASES:
+            on_picture()
+        finding = Finding(
+            case=_printable(listed.case.name),
+            patient=_printable(listed.patient),
+            split=listed.split,
+            doubt=round(doubt.value, 4),
+            note=doubt.note,
+            pictures=draw_case(listed, plan, doubt.sections) if has_pictures else (),
+        )
+        findings.append(finding)
+    return tuple(findings)
+
+
+def by_patient(pairs: Sequence[tuple[Listed[Any], T]]) -> list[list[T]]:
+    """Group the values of the cases on which a site is judged.
+
+    Test patients must not influence the researcher's choices, so they count only at a site that has no others.
+    """
+    groups: dict[str, list[T]] = {}
+    for case, value in [pair for pair in pairs if pair[0].split != TEST] or pairs:
+        groups.setdefault(case.patient, []).append(value)
+    return list(groups.values())
+
+
+def _printable(name: str) -> str:
+    """Escape the bytes of a file name that are no UTF-8, which JSON cannot hold."""
+    return name.encode(errors="backslashreplace").decode()

@@ -1,0 +1,1 @@
+"""Compare the drawn masks of a site with the predictions of the federated model."""

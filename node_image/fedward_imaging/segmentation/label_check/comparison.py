@@ -1,0 +1,192 @@
+"""Compare one drawn mask with a prediction, and try the changes that would undo a common fault of masks."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, spread_voxels
+from fedward_imaging.segmentation.inference import Segmentation
+from fedward_imaging.slice_gaps import skipped_slices_axis
+from fedward_protocol.label_check.evidence import Cause
+
+Floats: TypeAlias = NDArray[np.float64]
+Points: TypeAlias = NDArray[np.intp]
+"""The indices (3, voxels) of some voxels."""
+
+
+@dataclass(frozen=True, slots=True)
+class Repair:
+    """A change of a mask.
+
+    Attributes:
+        cause: the fault that it would undo.
+        order: the new order of the axes.
+        mirrored: the axes that are then reversed.
+        shift: by how many voxels it is moved along each axis.
+        swapped: the two regions that change places.
+    """
+
+    cause: Cause
+    order: tuple[int, ...] = (0, 1, 2)
+    mirrored: tuple[int, ...] = ()
+    shift: tuple[int, ...] = (0, 0, 0)
+    swapped: tuple[int, ...] = ()
+
+    def move(self, points: Points, shape: Sequence[int]) -> Points:
+        """Return where voxels go, without those that leave the scan."""
+        moved = points[list(self.order)] + np.array(self.shift)[:, None]
+        for axis in self.mirrored:
+            moved[axis] = shape[axis] - 1 - moved[axis]
+        is_inside = ((moved >= 0) & (moved < np.array(shape)[:, None])).all(axis=0)
+        return np.asarray(moved[:, is_inside])
+
+
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """The mean Dice of the regions that a repair changes, before and after it, and their number."""
+
+    before: float
+    after: float
+    regions: int
+
+    @property
+    def gain(self) -> float:
+        return self.after - self.before
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The result for one case. Each array has a value for each region.
+
+    Attributes:
+        drawn: the number of drawn voxels.
+        predicted: the number of predicted voxels.
+        dice: NaN if the region is neither drawn nor predicted, or if the site does not draw it.
+        confidence: the Dice that the model expects of its prediction.
+        trials: the outcome of each repair that is possible for this case.
+        skips_slices: whether the mask has empty slices between drawn ones.
+    """
+
+    drawn: Floats
+    predicted: Floats
+    dice: Floats
+    confidence: Floats
+    trials: dict[Repair, Trial]
+    skips_slices: bool
+
+    @property
+    def present(self) -> NDArray[np.intp]:
+        """The regions that have a Dice."""
+        return np.flatnonzero(~np.isnan(self.dice))
+
+
+def compare(
+    truth: NDArray[Any],
+    parts: NDArray[np.uint8],
+    found: Segmentation,
+    spacing: Sequence[float],
+    confidence: Sequence[float],
+) -> Comparison:
+    """Compare the result of `label_parts` with a prediction on the same grid.
+
+    Overlaps are estimated from evenly spread voxels of each part, so that a repair costs little even in a large scan.
+    """
+    overlaps = _Overlaps(truth, parts, found)
+    dice = overlaps.dice(overlaps.table(None))
+    trials = {}
+    is_drawn = overlaps.drawn > 0
+    for repair in _motions(truth.shape, spacing) if is_drawn.any() else ():
+        trials[repair] = _trial(dice, overlaps.dice(overlaps.table(repair)), is_drawn)
+    for repair, after, is_changed in overlaps.swaps():
+        trials[repair] = _trial(dice, after, is_changed)
+    is_marked = (parts == INSIDE).any(axis=1) | (parts == UNKNOWN).all(axis=1)
+    has_gaps = skipped_slices_axis(is_marked[truth]) is not None
+    return Comparison(overlaps.drawn, overlaps.predicted, dice, np.nan_to_num(confidence), trials, has_gaps)
+
+
+def slicing_axis(spacing: Sequence[float]) -> int:
+    """Return the axis along which a volume was probably sliced: the coarsest, and of equal ones the last."""
+    return max(reversed(range(3)), key=lambda axis: round(spacing[axis], 2))
+
+
+class _Overlaps:
+    """Counts how many voxels of each drawn part the model assigns to each region."""
+
+    def __init__(self, truth: NDArray[Any], parts: NDArray[np.uint8], found: Segmentation) -> None:
+        self._found = found
+        self._shape = truth.shape
+        self._inside = parts == INSIDE
+        self._labelled = np.flatnonzero(self._inside.any(axis=1)).tolist()
+        voxels, self._sizes = spread_voxels(truth.ravel(), len(parts))
+        self._points = {
+            part: np.stack(np.unravel_index(voxels[part], truth.shape)) for part in self._labelled if self._sizes[part]
+        }
+        self.drawn: Floats = (self._sizes @ self._inside).astype(np.float64)
+        self.predicted: Floats = np.zeros(parts.shape[1])
+        for region, is_known in enumerate(parts.T != UNKNOWN):
+            self.predicted[region] = np.count_nonzero(is_known[truth[found.mask(region)]])
+
+    def table(self, repair: Repair | None) -> Floats:
+        """Return the counts (parts, regions). After a repair, only those of a part's own regions are needed."""
+        table = np.zeros(self._inside.shape)
+        for part, points in self._points.items():
+            moved = repair.move(points, self._shape) if repair else points
+            there = Segmentation(self._found.values[:, *moved], self._found.is_exclusive)
+            for region in np.flatnonzero(self._inside[part] | (repair is None)).tolist():
+                table[part, region] = self._sizes[part] * np.count_nonzero(there.mask(region)) / points.shape[1]
+        return table
+
+    def dice(self, table: Floats, inside: NDArray[np.bool_] | None = None) -> Floats:
+        """Return each region's Dice if the parts belong to the regions as in `inside`, or else as they were drawn."""
+        inside = self._inside if inside is None else inside
+        total = self._sizes @ inside + self.predicted
+        common = np.minimum((table * inside).sum(axis=0), self.predicted)
+        return np.where(total > 0, 2 * common / np.maximum(total, 1), np.nan)
+
+    def swaps(self) -> Iterator[tuple[Repair, Floats, NDArray[np.bool_]]]:
+        """Let each part change places with the one that the model takes it for; yield the Dice and what has changed."""
+        table = self.table(None)
+        for part in self._points:
+            distances = np.abs(self._inside[self._labelled] - table[part] / self._sizes[part]).sum(axis=1)
+            other = self._labelled[int(distances.argmin())]
+            regions = tuple(sorted({self._narrowest_region(part), self._narrowest_region(other)}))
+            if len(regions) == 2:
+                inside = self._inside.copy()
+                inside[[part, other]] = inside[[other, part]]
+                yield Repair(Cause.SWAPPED, swapped=regions), self.dice(table, inside), inside[part] != inside[other]
+
+    def _narrowest_region(self, part: int) -> int:
+        """Return the region after which a part is named, where regions contain each other."""
+        regions = np.flatnonzero(self._inside[part])
+        return int(regions[self._inside[:, regions].sum(axis=0).argmin()])
+
+
+def _trial(before: Floats, after: Floats, is_changed: NDArray[np.bool_]) -> Trial:
+    counts = is_changed & ~(np.isnan(before) & np.isnan(after))
+    # A region that is neither drawn nor predicted is in agreement.
+    first, second = (float(np.nan_to_num(each[counts], nan=1.0).mean()) for each in (before, after))
+    return Trial(first, second, int(counts.sum()))
+
+
+def _motions(shape: Sequence[int], spacing: Sequence[float]) -> Iterator[Repair]:
+    """Yield the mirrorings, transpositions and shifts that keep the shape of a mask."""
+    axes = [axis for axis, length in enumerate(shape) if length > 1]
+    for mirrored in _subsets(axes)[1:]:
+        yield Repair(Cause.MIRRORED, mirrored=mirrored)
+    for one, other in itertools.combinations(axes, 2):
+        if shape[one] == shape[other]:
+            order = tuple({one: other, other: one}.get(axis, axis) for axis in range(3))
+            yield from (Repair(Cause.TRANSPOSED, order, mirrored) for mirrored in _subsets((one, other)))
+    if len(axes) == 3:
+        for across, step in itertools.product(sorted({slicing_axis(spacing), 2}), (-1, 1)):
+            yield Repair(Cause.SHIFTED, shift=tuple(step * (axis == across) for axis in range(3)))
+
+
+def _subsets(axes: Sequence[int]) -> list[tuple[int, ...]]:
+    return [each for count in range(len(axes) + 1) for each in itertools.combinations(axes, count)]

@@ -1,0 +1,102 @@
+"""Predict a site's cases, and compare each with its mask."""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+import torch
+from numpy.typing import NDArray
+
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.label_check.pictures import MOST_CASES, Section
+from fedward_imaging.label_check.ranking import Doubt, by_patient
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
+from fedward_imaging.segmentation.inference import Segmentation, segment_without_postprocessing
+from fedward_imaging.segmentation.label_check.comparison import Comparison, compare, slicing_axis
+from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of, region_doubts
+from fedward_imaging.segmentation.label_check.whole_site import site_evidence
+from fedward_imaging.segmentation.slice_network import SIZE_MULTIPLE, SliceNetwork
+from fedward_imaging.segmentation.specification import has_slice_network, slice_axis
+from fedward_protocol.label_check.evidence import Evidence
+from fedward_protocol.plan import Plan
+
+_LONGEST_WINDOW = 512
+
+
+def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Item]]) -> tuple[list[Doubt], Evidence]:
+    """Return the doubt about each case, and the evidence about the site.
+
+    Raises:
+        RefusedError: a case can no longer be read, or the network's output is not finite.
+    """
+    names = plan.data.region_names
+    doubts: list[Doubt] = []
+    compared: list[tuple[Listed[Item], Comparison]] = []
+    illustrated: list[tuple[float, int]] = []
+    for listed in cases:
+        case = listed.kept()
+        truth = original_parts(case)
+        parts = case["parts"].numpy()
+        found = _predict(network, case, plan)
+        confidence = list(found.confidences(names).values())
+        comparison = compare(truth, parts, found, case["origin"].spacing, confidence)
+        compared.append((listed, comparison))
+
+        region = int(region_doubts(comparison).argmax())
+        membership = parts[:, region][truth]
+        predicted = found.mask(region) & (membership != UNKNOWN)
+        sections = _sections(membership == INSIDE, predicted, names[region], case["origin"].spacing)
+        note = note_of(comparison, names, is_flat=truth.shape[2] == 1)
+        doubts.append(Doubt(listed, doubt_of(comparison), note, sections))
+
+        # Only the cases that get pictures keep their slices in memory. Of equal doubts, the earlier case does.
+        heapq.heappush(illustrated, (doubts[-1].value, 1 - len(doubts)))
+        if len(illustrated) > MOST_CASES:
+            position = -heapq.heappop(illustrated)[1]
+            doubts[position] = replace(doubts[position], sections=())
+    return doubts, site_evidence(by_patient(compared), names)
+
+
+def _predict(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> Segmentation:
+    """Segment a case. A slice network takes whole slices in one pass, which is several times cheaper than scoring."""
+    if has_slice_network(plan):
+        patch = list(plan.training.patch)
+        for axis in set(range(len(patch))) - {slice_axis(plan)}:
+            whole = SIZE_MULTIPLE * math.ceil(case["image"].shape[1 + axis] / SIZE_MULTIPLE)
+            patch[axis] = max(patch[axis], min(whole, _LONGEST_WINDOW))
+        plan = plan.model_copy(update={"training": plan.training.model_copy(update={"patch": tuple(patch)})})
+    with _without_mirroring(network):
+        return segment_without_postprocessing(network, case["image"], case["origin"], plan)
+
+
+@contextmanager
+def _without_mirroring(network: torch.nn.Module) -> Iterator[None]:
+    axes = {each: each.mirror_axis for each in network.modules() if isinstance(each, SliceNetwork)}
+    for each in axes:
+        each.mirror_axis = None
+    try:
+        yield
+    finally:
+        for each, axis in axes.items():
+            each.mirror_axis = axis
+
+
+def _sections(
+    drawn: NDArray[np.bool_], predicted: NDArray[np.bool_], label: str, spacing: Sequence[float]
+) -> list[Section]:
+    """Return the slice in which two masks differ most, and of a volume also the worst one across the slices."""
+    first = slicing_axis(spacing)
+    axes = (2,) if drawn.shape[2] == 1 else (first, 1 if first == 2 else 2)
+    differs = drawn != predicted
+    sections = []
+    for axis in axes:
+        counts = differs.sum(axis=tuple(other for other in range(3) if other != axis))
+        position = int(counts.argmax()) if counts.any() else len(counts) // 2
+        sections.append(Section(axis, position, label, (drawn.take(position, axis), predicted.take(position, axis))))
+    return sections

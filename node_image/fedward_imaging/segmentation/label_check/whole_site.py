@@ -1,0 +1,89 @@
+"""Reduce the comparisons of a site's cases to its evidence. Each patient counts once."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from statistics import fmean
+
+from scipy.special import bdtr
+
+from fedward_imaging.segmentation.label_check.comparison import Comparison, Repair, Trial
+from fedward_imaging.segmentation.label_check.single_case import FITS, is_clear
+from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, MOST_LOG_RATIO, Cause, Estimate, Evidence
+
+_LEAST_SHARE = 1 / 3
+"""A fault of fewer of a site's patients is one of single cases."""
+_NOTICEABLE = 0.02
+"""A smaller change of the Dice counts neither for nor against a repair."""
+_SIGNIFICANCE = 0.001
+_ODDS = 3
+"""A repair that clearly helps must do so for this many times the patients that it harms."""
+
+Patient = Sequence[Comparison]
+
+
+def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence:
+    """Return the evidence of a site, given the comparisons of each patient's cases."""
+    patients = [scored for cases in patients if (scored := [each for each in cases if len(each.present)])]
+    if not patients:
+        return Evidence()
+    by_confidence = sorted(patients, key=lambda cases: -fmean(each.confidence[each.present].mean() for each in cases))
+    agreements = [fmean(each.dice[each.present].mean() for each in cases) for cases in by_confidence]
+    sizes = {name: _size(patients, region) for region, name in enumerate(names)}
+    evidence = Evidence(
+        agreement=Estimate.of(agreements),
+        confident_agreement=Estimate.of(agreements[: len(agreements) // 3]),
+        sizes={region: each for region, each in sizes.items() if each is not None},
+    )
+    return _with_cause(evidence, [cases for cases in patients if any(each.drawn.any() for each in cases)], names)
+
+
+def _size(patients: Sequence[Patient], region: int) -> Estimate | None:
+    """Return the mean log ratio of drawn to predicted size, over the cases in which both show the same thing."""
+    means = []
+    for cases in patients:
+        ratios = [each.drawn[region] / each.predicted[region] for each in cases if each.dice[region] >= FITS]
+        if ratios:
+            means.append(max(-MOST_LOG_RATIO, min(fmean(map(math.log, ratios)), MOST_LOG_RATIO)))
+    return Estimate.of(means)
+
+
+def _with_cause(evidence: Evidence, patients: Sequence[Patient], names: Sequence[str]) -> Evidence:
+    """Add the fault that many patients share. Of several that fit, it is the one whose repair gains the most."""
+    fewest = max(FEWEST_PATIENTS, _LEAST_SHARE * len(patients))
+    skipping = sum(any(each.skips_slices for each in cases) for cases in patients)
+    if skipping >= fewest:
+        return replace(evidence, cause=Cause.SKIPPED, cause_patients=skipping)
+    most_gain = 0.0
+    for repair in dict.fromkeys(repair for cases in patients for each in cases for repair in each.trials):
+        trials = [trial for cases in patients if (trial := _mean_trial(cases, repair))]
+        helped = _helped(repair, trials)
+        gain = sum(each.gain * each.regions for each in trials)
+        if helped >= fewest and gain > most_gain:
+            most_gain = gain
+            swapped = tuple(names[region] for region in repair.swapped)
+            evidence = replace(evidence, cause=repair.cause, cause_patients=helped, swapped=swapped)
+    return evidence
+
+
+def _mean_trial(cases: Patient, repair: Repair) -> Trial | None:
+    own = [each.trials[repair] for each in cases if repair in each.trials]
+    if not own:
+        return None
+    return Trial(fmean(each.before for each in own), fmean(each.after for each in own), own[0].regions)
+
+
+def _helped(repair: Repair, trials: Sequence[Trial]) -> int:
+    """Return how many patients a repair helps; 0 if chance could explain them.
+
+    Few patients must each gain clearly. Among many, small gains count too if they pass a sign test.
+    """
+    better = sum(each.gain >= _NOTICEABLE and each.after >= FITS for each in trials)
+    worse = sum(each.gain <= -_NOTICEABLE for each in trials)
+    # A swap is tried only where it looks promising, so the signs of its gains prove nothing.
+    if repair.cause is not Cause.SWAPPED and better and bdtr(worse, better + worse, 0.5) < _SIGNIFICANCE:
+        return better
+    clearly_better = sum(is_clear(repair, each) for each in trials)
+    return clearly_better if clearly_better >= _ODDS * worse else 0

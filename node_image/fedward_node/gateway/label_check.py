@@ -1,0 +1,57 @@
+"""Decide what leaves of a site's check of its labels."""
+
+from __future__ import annotations
+
+from pydantic import JsonValue
+
+from fedward_node.gateway.disclosure import Allowance
+from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.label_check.evidence import Estimate, Evidence, label_names
+from fedward_protocol.plan import Plan
+
+_DIGITS = 2
+
+
+def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) -> Evidence | None:
+    """Return the code and the rounded means that describe enough patients. No number of patients leaves."""
+    if given is None or not allowance.has_label_check:
+        return None
+
+    def is_enough(patients: int, out_of: int = 0) -> bool:
+        return not is_small_group(max(patients, 1), allowance.min_cases, others=out_of - patients)
+
+    def rounded(estimate: Estimate | None, out_of: int = 0) -> Estimate | None:
+        if estimate is None or not is_enough(estimate.patients, out_of):
+            return None
+        return Estimate(round(estimate.mean, _DIGITS), round(estimate.error, _DIGITS))
+
+    if given.agreement is None or not is_enough(given.agreement.patients):
+        return None
+    labels = label_names(plan)
+    sizes = {label: rounded(given.sizes.get(label)) for label in labels}
+    has_cause = is_enough(given.cause_patients)
+    return Evidence(
+        is_complete=given.is_complete,
+        agreement=rounded(given.agreement),
+        confident_agreement=rounded(given.confident_agreement, given.agreement.patients),
+        sizes={label: each for label, each in sizes.items() if each is not None},
+        cause=given.cause if has_cause else None,
+        swapped=tuple(label for label in given.swapped if has_cause and label in labels),
+        is_of_classes=plan.data.has_classes,
+    )
+
+
+def evidence_facts(evidence: Evidence) -> JsonValue:
+    """Return released evidence as the audit log has it. Each estimate is a mean and its standard error."""
+
+    def pair(estimate: Estimate | None) -> JsonValue:
+        return [estimate.mean, estimate.error] if estimate else None
+
+    return {
+        "is_complete": evidence.is_complete,
+        "agreement": pair(evidence.agreement),
+        "confident_agreement": pair(evidence.confident_agreement),
+        "sizes": {label: pair(each) for label, each in evidence.sizes.items()},
+        "cause": evidence.cause.value if evidence.cause else None,
+        "swapped": list(evidence.swapped),
+    }

@@ -1,0 +1,89 @@
+"""Check a site's labels against the federated model when a check is due, and store the findings."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from itertools import takewhile
+from typing import Any, TypeAlias
+
+import fedward
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.label_check.ranking import Doubt, by_patient, ranked
+from fedward_protocol.files import write_file
+from fedward_protocol.label_check.evidence import Evidence
+from fedward_protocol.label_check.findings import Findings, read_findings
+from fedward_protocol.label_check.schedule import complete_round, sample_round
+from fedward_protocol.label_check.verdicts import describe_cause
+from fedward_protocol.plan import Plan, seed_of
+from fedward_protocol.reasons import RefusedError
+
+Compare: TypeAlias = Callable[[Iterable[Listed[Any]]], tuple[list[Doubt], Evidence]]
+"""Compares cases with the model that is loaded."""
+
+_log = logging.getLogger(__name__)
+
+
+class LabelCheck:
+    """The two checks of a job: an early one of a sample, and a later one of all cases.
+
+    Args:
+        job: the site's part in the job.
+        plan: the job.
+        cases: those of all splits.
+        compare: the task's comparison.
+        sample: the most cases in the early check.
+    """
+
+    def __init__(
+        self, job: fedward.Job, plan: Plan, cases: Sequence[Listed[Any]], compare: Compare, sample: int
+    ) -> None:
+        self._path = job.label_findings
+        self._plan = plan
+        self._cases = cases
+        self._compare = compare
+        self._sample_size = sample
+
+    def run_if_due(self, task: fedward.Task) -> None:
+        """Check the model of a task, which must be loaded. A check that was missed or lost is made up for."""
+        model_round = task.round - 1 if task.trains else task.round
+        is_complete = not task.trains or model_round >= complete_round(self._plan)
+        is_due = task.evaluates and (is_complete or model_round >= sample_round(self._plan))
+        if self._path is None or not is_due:
+            return
+        before = read_findings(self._path, self._plan)
+        if before is not None and (before.evidence.is_complete or not is_complete):
+            return
+
+        def goes_on(_: object = None) -> bool:
+            task.progress(0.0, stage="evaluate")  # a fraction would count the cases
+            return not task.stopped
+
+        started = time.process_time()
+        try:
+            doubts, evidence = self._compare(takewhile(goes_on, self._cases if is_complete else self._sample()))
+        except RefusedError as refused:
+            # An error that reached the hub could reveal the one patient for whom a chosen model overflows.
+            _log.warning("the labels could not be checked: %s", refused)
+            return
+        if task.stopped:
+            return
+        findings = Findings(
+            plan_digest=self._plan.digest().hex(),
+            round=model_round,
+            evidence=replace(evidence, is_complete=is_complete),
+            cases=ranked(doubts, self._plan, goes_on),
+            cpu_seconds=time.process_time() - started + (before.cpu_seconds if before else 0.0),
+        )
+        write_file(self._path, findings.model_dump_json(by_alias=True))
+        if evidence.cause is not None:
+            _log.warning("%s", describe_cause(evidence))
+
+    def _sample(self) -> list[Listed[Any]]:
+        """Return random cases of as many different patients as possible."""
+        shuffled = sorted(range(len(self._cases)), key=lambda index: seed_of(self._plan.seed, "label check", index))
+        patients = by_patient([(self._cases[index], index) for index in shuffled])
+        turns = sorted((turn, place, index) for place, own in enumerate(patients) for turn, index in enumerate(own))
+        return [self._cases[index] for _, _, index in turns[: self._sample_size]]

@@ -1,0 +1,36 @@
+"""The verdicts on the sites' labels in the status of a FederatedJob."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from fedward_operator import reasons
+from fedward_operator.api.job.status import LONGEST_VERDICT
+from fedward_operator.conditions import Finding
+from fedward_protocol.label_check.verdicts import NO_FAULT, SUSPECT
+from fedward_protocol.wire import federation_pb2 as pb
+
+CONDITION = "LabelsDoubtful"
+
+
+def site_verdict(progress: pb.SiteStatus | None, before: Mapping[str, Any]) -> Mapping[str, str] | None:
+    """Return a site's `labelCheck`. It stays in the status when the aggregator has gone."""
+    if progress is None or not progress.label_check.reason:
+        return before.get("labelCheck")
+    return {"reason": progress.label_check.reason, "message": progress.label_check.message[:LONGEST_VERDICT]}
+
+
+def labels_condition(sites: Sequence[Mapping[str, Any]]) -> Finding | None:
+    """Return the condition, or None before any site has a verdict. It is false only if every site was judged."""
+    verdicts = {site["name"]: site["labelCheck"] for site in sites if "labelCheck" in site}
+    if not verdicts:
+        return None
+    if suspect := {name: each for name, each in verdicts.items() if each["reason"] in SUSPECT}:
+        message = " ".join(f"{name}: {each['message']}" for name, each in suspect.items())
+        return Finding(CONDITION, True, reasons.LABELS_DISAGREE, message)
+    if unknown := [site["name"] for site in sites if site.get("labelCheck", {}).get("reason") != NO_FAULT]:
+        message = f"the labels of {', '.join(unknown)} could not be judged; see labelCheck in status.sites"
+        return Finding(CONDITION, None, reasons.LABELS_NOT_JUDGED, message)
+    message = "no site has a fault that many of its labels share; single labels may still be wrong"
+    return Finding(CONDITION, False, reasons.NO_COMMON_FAULT, message)

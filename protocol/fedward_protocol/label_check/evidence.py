@@ -1,0 +1,111 @@
+"""What may leave a site of its check of labels: one code, and means over patients."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from statistics import fmean, stdev
+
+from fedward_protocol.plan import MOST_REGIONS, Plan
+from fedward_protocol.wire import federation_pb2 as pb
+
+FEWEST_PATIENTS = 4
+"""Fewer patients show nothing about a site as a whole."""
+MOST_LOG_RATIO = 1.0
+"""One patient's log ratio of drawn to predicted size is cut off here, so that an outlier cannot decide the mean."""
+_LONGEST_NAME = 130
+
+
+class Cause(StrEnum):
+    """A fault that explains why labels and model disagree."""
+
+    MIRRORED = "MasksMirrored"
+    TRANSPOSED = "MasksTransposed"
+    SHIFTED = "MasksShifted"
+    SWAPPED = "LabelsSwapped"
+    SKIPPED = "SlicesSkipped"
+
+
+@dataclass(frozen=True, slots=True)
+class Estimate:
+    """A mean over patients, and its standard error. Their number goes only as far as the site's gateway."""
+
+    mean: float
+    error: float
+    patients: int = 0
+
+    @classmethod
+    def of(cls, values: Sequence[float]) -> Estimate | None:
+        """Return the mean of one value for each patient, or None if there are too few."""
+        if len(values) < FEWEST_PATIENTS:
+            return None
+        return cls(fmean(values), stdev(values) / math.sqrt(len(values)), len(values))
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """How well a site's labels agree with one model. Labels are spelt as in `label_names`.
+
+    Attributes:
+        is_complete: whether all cases were compared, and not only a sample of them.
+        agreement: the Dice for masks. For classes it is 2 × AUC - 1, so that 0 means no agreement in both tasks.
+        confident_agreement: the same for the third of the patients on whom the model is most confident.
+        sizes: for each label, the logarithm of the drawn size divided by the predicted size.
+        cause: a fault that many patients share.
+        cause_patients: their number, which goes only as far as the site's gateway.
+        swapped: the two labels of `Cause.SWAPPED`.
+        is_of_classes: whether the labels are classes, and not masks.
+    """
+
+    is_complete: bool = False
+    agreement: Estimate | None = None
+    confident_agreement: Estimate | None = None
+    sizes: Mapping[str, Estimate] = field(default_factory=dict)
+    cause: Cause | None = None
+    cause_patients: int = 0
+    swapped: tuple[str, ...] = ()
+    is_of_classes: bool = False
+
+    @classmethod
+    def read(cls, message: pb.LabelCheck) -> Evidence:
+        """Read a message without its impossible numbers, and without a cause that only a later release has."""
+        named = sorted(message.sizes.items())[:MOST_REGIONS]
+        sizes = {label: _estimate(each, MOST_LOG_RATIO) for label, each in named}
+        cause = next((each for each in Cause if each == message.cause), None)
+        has_confident = message.HasField("confident_agreement")
+        return cls(
+            is_complete=message.is_complete,
+            agreement=_estimate(message.agreement) if message.HasField("agreement") else None,
+            confident_agreement=_estimate(message.confident_agreement) if has_confident else None,
+            sizes={label: each for label, each in sizes.items() if each is not None and _is_name(label)},
+            cause=cause,
+            cause_patients=message.cause_patients,
+            swapped=tuple(filter(_is_name, message.swapped[:2])) if cause is Cause.SWAPPED else (),
+            is_of_classes=message.is_of_classes,
+        )
+
+    def message(self) -> pb.LabelCheck:
+        """Return the form on the wire."""
+        sizes = {label: pb.LabelCheck.Estimate(**asdict(each)) for label, each in self.sizes.items()}
+        return pb.LabelCheck(**asdict(self) | {"sizes": sizes})
+
+
+def label_names(plan: Plan) -> tuple[str, ...]:
+    """Return the job's regions, or the classes of all its targets."""
+    task = plan.model.built_in_task
+    if task is not None and task.has_regions:
+        return plan.data.region_names
+    targets = plan.data.targets or ()
+    pairs = ((target.name, name) for target in targets for name in target.classes or ())
+    return tuple(f"{target}={name}" if len(targets) > 1 else name for target, name in pairs)
+
+
+def _is_name(label: str) -> bool:
+    return label.isprintable() and len(label) <= _LONGEST_NAME
+
+
+def _estimate(message: pb.LabelCheck.Estimate, limit: float = 1.0) -> Estimate | None:
+    is_possible = abs(message.mean) <= limit and 0 <= message.error <= limit
+    return Estimate(message.mean, message.error, message.patients) if is_possible else None

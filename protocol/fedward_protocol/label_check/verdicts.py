@@ -1,0 +1,163 @@
+"""Compare the sites' evidence, and state in plain words what it shows about each site's labels."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from statistics import median
+
+from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
+from fedward_protocol.label_check.schedule import is_private
+from fedward_protocol.plan import Plan
+
+WIDER = "MasksWider"
+NARROWER = "MasksNarrower"
+UNEXPLAINED = "DisagreementUnexplained"
+MODEL_POOR = "ModelPoorAtSite"
+MODEL_TOO_WEAK = "ModelTooWeak"
+NOT_REPORTED = "LabelsNotReported"
+NO_FAULT = "NoCommonFault"
+
+SUSPECT = (*(each.value for each in Cause), WIDER, NARROWER, UNEXPLAINED)
+"""The codes with which a hospital should be asked to look at its labels."""
+WARNINGS = (*SUSPECT, MODEL_POOR)
+"""The codes that the researcher is warned of."""
+
+_LEARNT = 0.5
+"""A model that agrees less with a site's labels is no measure of them."""
+_LEAST_SHORTFALL = 0.25
+"""The agreement of hospitals with sound labels differs by less."""
+_LEAST_SIZE_RATIO = 1.25
+_STANDARD_ERRORS = 3.0
+"""A difference counts from here on. That is strict, because many sites and labels are compared."""
+
+_EXPORT = "Ask the hospital to lay some masks over their scans (fedward data check --html), and to check their export."
+_LOOK = "Ask the hospital to look at its most doubtful cases (labels.html)."
+_FAULTS = {
+    Cause.MIRRORED: "the masks fit the model much better when they are mirrored",
+    Cause.TRANSPOSED: "the masks fit the model much better when they are transposed or turned by 90°",
+    Cause.SHIFTED: "the masks fit the model better when they are moved by one slice",
+    Cause.SWAPPED: "they fit the model much better when {labels} change places",
+    Cause.SKIPPED: "the masks have empty slices between drawn ones, which the model learns as background",
+}
+_QUESTIONS = {
+    Cause.SWAPPED: (
+        "Ask the hospital which value stands for which label. The model follows the majority of all cases, so if this "
+        "hospital is right, ask the others."
+    ),
+    Cause.SKIPPED: "Ask the hospital whether it drew every slice.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Verdict:
+    """A code, and the sentences that explain it after the site's name."""
+
+    code: str
+    message: str
+
+
+def judge(evidence: Mapping[str, Evidence], plan: Plan) -> dict[str, Verdict]:
+    """Return a verdict for each site that has sent evidence."""
+    sound = {site: each for site, each in evidence.items() if _is_reference(each)}
+    verdicts = {}
+    for site, own in evidence.items():
+        # A sample is compared with an earlier and weaker model than all cases are.
+        peers = {name: each for name, each in sound.items() if name != site and each.is_complete == own.is_complete}
+        verdicts[site] = _verdict(own, peers, plan)
+    return verdicts
+
+
+def not_reported(plan: Plan) -> Verdict:
+    """Return the verdict for a site that has sent no evidence by the end of a job."""
+    why = "It may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward."
+    if is_private(plan):
+        why = "In a job with noise for privacy, the result stays at the hospital; ask it to look at labels.html."
+    return Verdict(NOT_REPORTED, f"No check of the labels was reported. {why}")
+
+
+def describe_cause(evidence: Evidence) -> str:
+    """Return a sentence about the fault that many of a site's patients share; empty if there is none."""
+    if evidence.cause is None:
+        return ""
+    labels = " and ".join(evidence.swapped) if len(evidence.swapped) == 2 else "two labels"
+    return f"The labels look wrong: {_FAULTS[evidence.cause].format(labels=labels)}."
+
+
+def has_learnt(evidence: Evidence) -> bool:
+    """Return whether the model agrees with a site's labels well enough to be a measure of them."""
+    agreement = evidence.agreement
+    return agreement is not None and agreement.mean >= max(_LEARNT, 2 * agreement.error)
+
+
+def _is_reference(evidence: Evidence) -> bool:
+    return evidence.cause is None and has_learnt(evidence)
+
+
+def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdict:
+    if own.cause is not None:
+        return Verdict(own.cause.value, f"{describe_cause(own)} {_QUESTIONS.get(own.cause, _EXPORT)}")
+    if own.agreement is None:
+        return not_reported(plan)
+    if verdict := _other_size(own, peers):
+        return verdict
+    shown = _show(own.agreement.mean, own)
+    others = [each.agreement for each in peers.values() if each.agreement]
+    if _is_most([_exceeds(other, own.agreement, _LEAST_SHORTFALL) for other in others]):
+        usual = median(each.mean for each in others)
+        compared = f"{shown}, against {_show(usual, own)} at other sites"
+        if own.confident_agreement and own.confident_agreement.mean >= usual:
+            cause = "where it is confident it agrees with the labels, so the scans are the likelier cause"
+            question = "Ask the hospital how its scanners and patients differ, and to look at labels.html."
+            return Verdict(MODEL_POOR, f"The model is poor here ({compared}): {cause}. {question}")
+        doubt = "Fedward cannot tell whether the labels are wrong or the model is poor on these scans."
+        return Verdict(UNEXPLAINED, f"Labels and model disagree ({compared}). {doubt} {_LOOK}")
+    if not has_learnt(own):
+        doubt = f"Either it has learnt too little, or many labels are wrong; Fedward cannot tell which. {_LOOK}"
+        return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}")
+    limit = "Single labels may still be wrong" if peers else "No other site could be compared"
+    return Verdict(NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}.")
+
+
+def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
+    """Return a verdict if a site draws a label wider or narrower than most others do, each measured by the model."""
+    found = []
+    for label in own.sizes:
+        others = {site: each.sizes[label] for site, each in peers.items() if label in each.sizes}
+        if _stands_out(own.sizes[label], list(others.values())):
+            difference = own.sizes[label].mean - median(each.mean for each in others.values())
+            found.append((abs(difference), difference, label, list(others)))
+    if not found:
+        return None
+    _, difference, name, sites = max(found)
+    code, how = (WIDER, "wider") if difference > 0 else (NARROWER, "narrower")
+    where = sites[0] if len(sites) == 1 else "the other sites"
+    return Verdict(
+        code,
+        f"The masks look {how} than at {where}: measured against the model's outlines, those of {name} are "
+        f"{math.exp(difference):.1f} times as large. Fedward cannot tell who is right, and other scans can have the "
+        "same effect. Ask the hospitals where they draw the border.",
+    )
+
+
+def _stands_out(own: Estimate, others: Sequence[Estimate]) -> bool:
+    """Return whether a size differs from most others. Of two equal camps, the one further from the model does."""
+    least = math.log(_LEAST_SIZE_RATIO)
+    is_wider = _is_most([_exceeds(own, other, least) for other in others])
+    is_narrower = _is_most([_exceeds(other, own, least) for other in others])
+    is_further = abs(own.mean) >= abs(median(each.mean for each in others)) if others else False
+    is_alone = len(others) > 1 and all(abs(own.mean - each.mean) >= least for each in others)
+    return (is_wider or is_narrower) and (is_alone or is_further)
+
+
+def _exceeds(higher: Estimate, lower: Estimate, least: float) -> bool:
+    return higher.mean - lower.mean >= max(least, _STANDARD_ERRORS * math.hypot(higher.error, lower.error))
+
+
+def _is_most(answers: Sequence[bool]) -> bool:
+    return 2 * sum(answers) > len(answers)
+
+
+def _show(agreement: float, evidence: Evidence) -> str:
+    return f"AUC {(agreement + 1) / 2:.2f}" if evidence.is_of_classes else f"Dice {agreement:.2f}"

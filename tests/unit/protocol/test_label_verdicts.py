@@ -1,0 +1,61 @@
+"""What the hub concludes from the sites' checks of their labels, and when these take place."""
+
+import math
+
+import pytest
+from tests.unit.node.factories import make_plan
+
+from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
+from fedward_protocol.label_check.schedule import complete_round, sample_round
+from fedward_protocol.label_check.verdicts import judge
+from fedward_protocol.wire import federation_pb2 as pb
+
+SOUND = "NoCommonFault"
+
+
+def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
+    return Evidence(
+        agreement=Estimate(dice, error),
+        confident_agreement=Estimate(confident or dice, error),
+        sizes={"wt": Estimate(math.log(size), error)},
+        **more,
+    )
+
+
+@pytest.mark.parametrize(
+    ("sites", "codes"),
+    [
+        ([site(0.89, 0.95), site(0.7, 1.1)], [SOUND, SOUND]),
+        ([site(size=0.86), site(size=1.31), site(0.4, cause=Cause.MIRRORED)], [SOUND, "MasksWider", "MasksMirrored"]),
+        ([site(), site(), site(size=0.67)], [SOUND, SOUND, "MasksNarrower"]),
+        ([site(size=0.7), site(size=0.7), site(size=1.05)], [SOUND, SOUND, "MasksWider"]),
+        ([site(size=1.5), site(size=1.5)], [SOUND, SOUND]),
+        ([site(), site(size=1.5, error=0.2)], [SOUND, SOUND]),
+        ([site(), site(0.3)], [SOUND, "DisagreementUnexplained"]),
+        ([site(), site(0.5, confident=0.85)], [SOUND, "ModelPoorAtSite"]),
+        ([site(0.3), site(0.1)], ["ModelTooWeak", "ModelTooWeak"]),
+        ([site(is_complete=True), site(0.3)], [SOUND, "ModelTooWeak"]),
+        ([site(0.6, error=0.4)], ["ModelTooWeak"]),
+        ([Evidence()], ["LabelsNotReported"]),
+    ],
+)
+def test_each_site_gets_the_verdict_that_the_evidence_supports(sites, codes):
+    verdicts = judge(dict(zip("abc", sites, strict=False)), make_plan())
+    assert [each.code for each in verdicts.values()] == codes
+
+
+def test_impossible_numbers_and_unknown_codes_are_not_read():
+    sizes = {"wt": {"mean": 1e300}, "\x1b[2J": {"mean": 0.1}}
+    message = pb.LabelCheck(agreement={"mean": math.nan}, sizes=sizes, cause="Ada Lovelace", swapped=["wt", "tc"])
+    assert Evidence.read(message) == Evidence()
+
+
+@pytest.mark.parametrize(
+    ("rounds", "every", "checked"),
+    [(15, 3, (3, 6)), (42, 4, (12, 20)), (500, 10, (20, 50)), (6, 1, (1, 6)), (2, 5, (2, 2)), (0, 1, (0, 0))],
+)
+def test_the_checks_use_validated_models_and_come_early_in_a_long_job(rounds, every, checked):
+    plan = make_plan()
+    changes = {"rounds": {"count": rounds}, "evaluation": {"every": every}}
+    plan = plan.model_copy(update={key: getattr(plan, key).model_copy(update=each) for key, each in changes.items()})
+    assert (sample_round(plan), complete_round(plan)) == checked
