@@ -147,7 +147,8 @@ class _Import:
 
     def _target(self, path: Path, picture: Picture) -> Path:
         """Keep the folders that may be patients or splits, and add the split that only the annotations name."""
-        folders = [name for name in path.relative_to(self._export.root).parent.parts if not OF_IMAGES.fullmatch(name)]
+        names = path.relative_to(self._export.root).parent.parts
+        folders = [side_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
         side = None if folder_side(folders) else side_within(picture.subset)
         return Path(side or "", *folders, path.name)
 

@@ -226,3 +226,10 @@ def test_a_dry_run_writes_nothing_and_an_import_overwrites_nothing(tmp_path):
     imported(tmp_path)
     assert "not empty" in data("import", tmp_path / "in", tmp_path / "out")[1]
     assert "unpack" in data("import", shutil.make_archive(tmp_path / "task", "zip", tmp_path / "in"), "--dry-run")[1]
+
+
+def test_the_pictures_in_images_ts_stay_held_out(tmp_path):
+    for folder in ("imagesTr", "imagesTs"):
+        qupath(tmp_path / "in" / folder, [feature("cell", [corners(*CELL)])])
+    imported(tmp_path)
+    assert [case.side for case in find_cases(tmp_path / "out").cases].count("test") == 3
