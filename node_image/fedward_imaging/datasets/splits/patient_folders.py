@@ -23,7 +23,8 @@ _MOST_SCANS = 1000
 _PART = re.compile("part|batch|chunk")
 _PATIENT = re.compile(r"(p|pt|pat|patient|sub|subj|subject|participant|case)[\W_]*\d.*", re.IGNORECASE)
 _PERIOD = re.compile(r"([^\W\d_]+[\W_]*)?(19[89]|20[0-3])\d([\W_]?(0[1-9]|1[0-2]|q[1-4])|[\W_]\D+)?", re.IGNORECASE)
-_PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)([\W_\d].*)", re.IGNORECASE)
+_PLACE = re.compile(r"(site|cent(er|re)|hospital|clinic|scanner|vendor|cohort)(?=[\W_\d])\D*\d*\D*", re.IGNORECASE)
+"""A second number, as in site1_007, counts the centre's patients."""
 
 
 def are_parts(names: Sequence[str]) -> bool:

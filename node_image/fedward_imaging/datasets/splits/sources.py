@@ -99,12 +99,14 @@ def _folder_patients(
     folders = folders_of(description.folder, first.files[0])
     level = folders.index(name) + 1 if name in folders else 1
     proposals = _patients(Rank.FOLDER, f"the folders of level {level}", folder.cases, names)
-    are_collections = patient_folders.are_collections({name for _, name in members})
+    distinct = {name for _, name in members}
+    are_collections = patient_folders.are_collections(distinct)
     if not are_collections and patient_folders.are_surely_patients(members):
         return proposals, ()
     if is_given:
         return [], ()
-    if are_collections:
+    # Trials number their patients from 2001 too, and many folders give a sound split whatever they are.
+    if are_collections and len(distinct) < patient_folders.MANY_PATIENTS:
         cause = "folders that are named like years or centres may hold one patient each, or many"
         choices = [
             f"{setting('patientFolder', 0)} if no folder is a patient",
@@ -114,7 +116,7 @@ def _folder_patients(
     return proposals, notice_about(
         [case.name for case, _ in members],
         NoticeCode.PATIENT_UNKNOWN,
-        "a few folders count as one patient each, although their names do not show that they are",
+        "folders count as one patient each, although their names do not show that they are",
         'If no folder is a patient, set "patientFolder" to 0 in dataset.json. If these are, add:',
         setting("patientFolder", level),
     )

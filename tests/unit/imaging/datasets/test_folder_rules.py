@@ -105,3 +105,8 @@ def test_both_tasks_take_patients_and_split_from_the_table_of_a_standard_layout(
 def test_files_that_are_named_for_testing_are_not_trained_on_silently(tmp_path):
     lay_out(tmp_path, "train_{n}.png|testA_{n}.png", "train_{n}_drawn.png|testA_{n}_drawn.png")
     assert warnings_of(tmp_path)["SplitNotApplied"].count == 12
+
+
+def test_many_folders_that_may_be_years_are_patients_with_a_warning(tmp_path):
+    lay_out(tmp_path, "20{n}/a.png|20{n}/b.png", "20{n}/a_roi.png|20{n}/b_roi.png")
+    assert (survey(tmp_path).patients, warnings_of(tmp_path)["PatientUnknown"].count) == (12, 24)

@@ -25,6 +25,7 @@ WRITE = "Path(sys.argv[1]).write_text(json.dumps([read(Path(root)) for root in s
 LAYOUTS = {
     "plain": ("images/{n}.png", "masks/{n}.png"),
     "patients": ("P{p}/{n}.png", "P{p}/{n}_roi.png"),
+    "patients of a centre": ("site1_{p}/{n}.png", "site1_{p}/{n}_roi.png"),
     "split": ("train_x/{n}.png|val_x/{n}.png", "train_y/{n}.png|val_y/{n}.png"),
     "words": ("eye-{n}.png", "eye-{n}_ann.png|eye-{n}_bob.png"),
     "table": ("x/{n}.png", "y/{n}.png"),
