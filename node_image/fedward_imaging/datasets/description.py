@@ -13,7 +13,7 @@ from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Labels
 from fedward_imaging.datasets.json_files import read_json
 from fedward_imaging.datasets.legend.declared import read_declared
 from fedward_imaging.datasets.names import distinct_channels, normal_name
-from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PathPattern, PatternError
+from fedward_imaging.datasets.path_patterns import CHANNEL, LABEL, PLACEHOLDERS, PathPattern, PatternError
 from fedward_imaging.io.formats import ENDINGS
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.labels import label_name
@@ -23,6 +23,9 @@ DESCRIPTION = "dataset.json"
 NEEDED = 'must have "labels", and "modality" and "training" (Decathlon) or "channel_names" (nnU-Net)'
 VALIDATION_KEYS = ("validation", "val", "valid")
 TEST_KEYS = ("test", "testing")
+
+_PATH_KEYS = ("scanPath", "maskPath", "caseTable", "maskColumn")
+"""Other programs write similar keys, such as mask_path, which are misspellings only as part of a description."""
 
 # A misspelling of one of these would change the result without any other sign.
 _OPTIONAL_KEYS = (
@@ -34,10 +37,7 @@ _OPTIONAL_KEYS = (
     "validation",
     "validationFold",
     "regions_class_order",
-    "scanPath",
-    "maskPath",
-    "caseTable",
-    "maskColumn",
+    *_PATH_KEYS,
     "maskNames",
     "scanNames",
     "labelTable",
@@ -200,9 +200,13 @@ def _numbers(values: Any, key: str) -> list[int]:
 
 def _check_spelling(document: dict[str, Any]) -> None:
     spellings = {key.lower(): key for key in _OPTIONAL_KEYS}
+    lists_cases = "scanPath" in document or "caseTable" in document
     for key in document.keys() - set(_OPTIONAL_KEYS):
         if close := difflib.get_close_matches(key[:64].strip().lower(), spellings, n=1, cutoff=0.9):
-            raise invalid(f'has the key "{key[:64]}"; spell it "{spellings[close[0]]}"')
+            meant = spellings[close[0]]
+            is_pattern = any(f"{{{name}}}" in str(document[key]) for name in PLACEHOLDERS)
+            if meant not in _PATH_KEYS or is_pattern or (lists_cases and meant not in document):
+                raise invalid(f'has the key "{key[:64]}"; spell it "{meant}"')
 
 
 def _channels(document: dict[str, Any]) -> dict[int, str]:

@@ -85,6 +85,11 @@ class PathPattern:
         found = islice(_match(self.parts, stem_of(path), {}), _MOST_READINGS)
         return [{**values, **self.given} for values in found]
 
+    def nearly_fits(self, path: str) -> bool:
+        """Return whether a path fits if its ending and letter case do not count."""
+        parts = tuple(part.casefold() for part in self.parts)
+        return next(_match(parts, stem_of(path).casefold(), {}), None) is not None
+
 
 def _is_wildcard(part: str) -> bool:
     return part[0] in "*{"

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 from pathlib import Path
 
-from fedward_imaging.datasets.cases import Case, Unused, Volume, notice_about
+from fedward_imaging.datasets.cases import Case, Notice, Unused, Volume, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, mask_files
 from fedward_imaging.datasets.discovery.conventions import is_named_mask, mentions_masks
@@ -100,6 +101,7 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
     found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = notice_about(lost, NoticeCode.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
+    notices += _shared_mask_notices(found.cases)
     unused = dict.fromkeys(images.paths, Unused.NO_CASE)
     return replace(found, notices=found.notices + notices, unused=unused, tables=tuple(paths))
 
@@ -126,6 +128,17 @@ def linking_tables(root: Path, description: Description, files: Sequence[Path]) 
                 fields = {"caseTable": relative_path(description.folder, path)}
                 is_usual = (class_name(scan), class_name(mask)) == (IMAGE, MASK)
                 yield fields if is_usual else fields | {"scanColumn": scan, "maskColumn": mask}
+
+
+def _shared_mask_notices(cases: Sequence[Case]) -> tuple[Notice, ...]:
+    masks = {case.name: {path for _, path in mask_files(case)} for case in cases}
+    owners = Counter(path for paths in masks.values() for path in paths)
+    return notice_about(
+        [name for name, paths in masks.items() if any(owners[path] > 1 for path in paths)],
+        NoticeCode.CASES_REPEATED,
+        "the table of cases gives several cases the same mask",
+        'Correct their rows. If these scans are the channels of one case, add the columns "case" and "channel".',
+    )
 
 
 def _linked_columns(table: Table, images: _Images) -> list[tuple[str, str]]:

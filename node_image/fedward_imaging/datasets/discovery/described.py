@@ -11,6 +11,7 @@ from fedward_imaging.datasets.cases import TEST, VALIDATION, Notice, Unused, not
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.discovery.case_list import CaseList, Entry, channel_of, list_cases, stray_mask_notices
 from fedward_imaging.datasets.files import count_kinds, image_files
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIENT, SPLIT, PathPattern, Values
 from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.split_names import side_of_text
@@ -72,6 +73,7 @@ def described_cases(description: Description, files: Sequence[Path]) -> CaseList
     notices = (
         *found.notices,
         *stray_mask_notices(description.folder, strays),
+        *_missed_mask_notices(others.values(), [paths[path] for path in masks], description),
         *_unknown_split_notices(others.values(), description),
         *_unclear_patient_notices({paths[path]: fit for path, fit in scans.items()}, drawn, description),
     )
@@ -175,6 +177,24 @@ def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, st
         raise with_example(refused, paths[mask])
     entry.values = {**entry.values, **given}
     entry.masks.append((reading.get(LABEL, ""), mask))
+
+
+def _missed_mask_notices(
+    others: Collection[str], masks: Collection[str], description: Description
+) -> tuple[Notice, ...]:
+    """Warn of files that "maskPath" was probably meant to cover, because their scans may count as healthy."""
+    stems = set(map(stem_of, masks))
+
+    def is_missed(text: str) -> bool:
+        fits = any(each.readings(text) for each in (*description.scan_paths, *description.mask_paths))
+        return not fits and any(each.nearly_fits(text) for each in description.mask_paths)
+
+    return notice_about(
+        [text for text in others if stem_of(text) not in stems and is_missed(text)],
+        NoticeCode.FILES_UNUSED,
+        'files are left out, because they differ from "maskPath" in their ending or letter case',
+        "If they are masks, end the pattern with .* for any ending, or give a list of patterns.",
+    )
 
 
 def _unknown_split_notices(others: Collection[str], description: Description) -> tuple[Notice, ...]:

@@ -110,6 +110,9 @@ class Suggestions:
             cases = [replace(case, patient=patient) for case, patient in zip(cases, patients, strict=True)]
         if fields := checked_patterns(base, cases, self.files):
             yield Choice(", ".join(filter(None, meaning)), fields, len(cases))
+            if any(0 < len(case.masks) < len(by_label) for case in cases):
+                as_empty = "the same, if a scan without one of these masks does not show that label"
+                yield Choice(as_empty, fields | {"missingMasks": "empty"}, len(cases))
 
     def _to_correct(self, scans: Sequence[Path], masks: Sequence[Path]) -> Iterator[Choice]:
         base = self.description.folder

@@ -52,6 +52,8 @@ def with_legend(folder: Folder, description: Description, files: Sequence[Path])
         return named
     if folder.labels:
         return _with_declared_numbers(folder, paths)
+    if description.lists_cases:  # a guess joins only further lesions, whatever their values
+        paths += [path for case in folder.cases if case.label for path in case.label.further]
     summaries = summarise(paths)
     reading = infer(summaries.values())
     notices = reading.notices + _palette_notices(folder, summaries, reading.legend)

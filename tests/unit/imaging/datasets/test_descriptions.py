@@ -256,3 +256,41 @@ def test_a_table_of_a_few_cases_does_not_silently_replace_all_others(tmp_path):
     (tmp_path / "swapped.csv").write_text("image,mask\nimages/10.png,masks/11.png\nimages/11.png,masks/10.png\n")
     by_name = {"scanPath": "images/{case}.png", "maskPath": "masks/{case}.png"}
     assert printed_descriptions(tmp_path) == [{"caseTable": "swapped.csv"}, by_name]
+
+
+def test_a_key_that_resembles_ours_is_a_misspelling_only_in_a_description(tmp_path):
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}.png")
+    declare(tmp_path, scan_path="/data/images", mask_path="masks/*.png", mask_column="rle", case_table="cohort")
+    assert len(pairs_of(tmp_path)) == 12
+    declare(tmp_path, scan_path="images/{case}.png")
+    with pytest.raises(RefusedError, match='spell it "scanPath"'):
+        find_cases(tmp_path)
+
+
+def test_a_mask_that_narrowly_misses_its_pattern_does_not_silently_make_a_scan_healthy(tmp_path):
+    for number, mask in enumerate(["{n}_roi.png|{n}_roi.gif|{n}_bob.png", "{n}_roi.tif", "{n}_ROI.png", ""], 10):
+        lay_out(tmp_path, "x/{n}.png", mask, [number])
+    declare(tmp_path, scanPath="x/{case}.png", maskPath="{case}_roi.png", missingMasks="empty")
+    assert warnings_of(tmp_path)["FilesUnused"].cases == ("11_roi.tif", "12_ROI.png")
+
+
+def test_a_table_that_gives_two_cases_one_mask_gets_a_warning(tmp_path):
+    lay_out(tmp_path, "x/{n}.png", "y/{n}.png")
+    (tmp_path / "cases.csv").write_text("image,mask\n" + "".join(f"x/{n}.png,y/{min(n, 20)}.png\n" for n in NUMBERS))
+    assert warnings_of(tmp_path)["CasesRepeated"].cases == ("20", "21")
+
+
+def test_the_label_maps_of_one_case_keep_their_values(tmp_path):
+    lay_out(tmp_path, "x/{n}.png", "y/{n}/a.png", value=1)
+    for number in NUMBERS:
+        write(tmp_path / f"y/{number}/b.png", np.roll(drawing(5, 2), 8, axis=0))
+    declare(tmp_path, scanPath="x/{case}.png", maskPath="y/{case}/*.png")
+    assert sizes_of(tmp_path) == {"label_1": 40, "label_2": 20}
+
+
+def test_one_description_suffices_for_a_finding_that_only_some_scans_have(tmp_path):
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}_disc.png")
+    lay_out(tmp_path, "images/{n}.png", "masks/{n}_bleed.png", NUMBERS[6:])
+    [description] = [each for each in printed_descriptions(tmp_path) if "missingMasks" in each]
+    declare(tmp_path, **description)
+    assert (survey(tmp_path).inspection.complete, sizes_of(tmp_path)) == (12, {"disc": 40, "bleed": 0})
