@@ -11,9 +11,10 @@ from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
+from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, PROFILES
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _COPY = "from the job that trained it, copy"
 _MOST_LEFT_OUT = 0.25

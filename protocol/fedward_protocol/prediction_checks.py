@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_protocol.plan import Plan
-from fedward_protocol.tensors import PROFILES
+from fedward_protocol.profiles import PROFILES
 
 POOR_DICE = 0.7
 """A result with a lower Dice is a failure that the confidence should find."""

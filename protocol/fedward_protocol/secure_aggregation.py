@@ -22,8 +22,9 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from numpy.typing import NDArray
 
 from fedward_protocol.plan import Plan
+from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import PROFILES, STATISTICS, Layout, TensorFile, Values, blocks
+from fedward_protocol.tensors import STATISTICS, Layout, TensorFile, Values, blocks
 
 Words = NDArray[np.uint32]
 

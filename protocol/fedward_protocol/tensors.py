@@ -27,6 +27,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
+from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -40,10 +41,6 @@ LARGEST_COMPONENT_VOTES = "largest_component_votes"
 """The tensor of the built-in task that has the sites' votes on `training.largestComponent`."""
 LEAST_MAJORITY = 1e-3
 """Averaged votes count as in favour above this. A tie leaves the rounding errors of encodings and masks."""
-SCAN_PROFILE = "scan_profile"
-VALIDATION_PROFILE = "validation_profile"
-PROFILES = (SCAN_PROFILE, VALIDATION_PROFILE)
-"""The tensors of `training.predictionChecks`, which describe the training scans and the validation cases."""
 STATISTICS = (".running_mean", ".running_var", LARGEST_COMPONENT_VOTES, *PROFILES)
 """Normalisation layers' buffers, votes and profiles. They are averaged only: a step could make a variance negative."""
 

@@ -15,7 +15,8 @@ from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
 from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, PROFILES
+from fedward_protocol.profiles import PROFILES
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
 """The tensors of a model that belong to no layer, as a list in Python's syntax."""

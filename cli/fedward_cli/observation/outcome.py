@@ -40,10 +40,11 @@ from fedward_protocol.files import digest_file, replacing
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
+from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.estimates.noisy import pooled
 from fedward_protocol.scores.overall import direction_warning
-from fedward_protocol.tensors import PROFILES, Layout
+from fedward_protocol.tensors import Layout
 from fedward_protocol.wire import federation_pb2 as pb
 
 State = Literal["Running", "Completed", "Failed", "Stopped"]

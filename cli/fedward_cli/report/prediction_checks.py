@@ -12,9 +12,10 @@ from fedward_cli.records import Result
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_imaging.doubts.limits import DEFAULT_CONFIDENCE, Limits, first_rows
 from fedward_protocol.prediction_checks import POOR_DICE
+from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.scores.region_metrics import DOUBTS
-from fedward_protocol.tensors import VALIDATION_PROFILE, TensorFile
+from fedward_protocol.tensors import TensorFile
 
 
 def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> Iterator[str]:

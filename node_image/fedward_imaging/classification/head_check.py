@@ -13,7 +13,7 @@ from fedward_imaging.doubts.limits import Limits, distance_row
 from fedward_imaging.doubts.scan_check import ScanCheck
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import why_uncalibrated
-from fedward_protocol.tensors import VALIDATION_PROFILE
+from fedward_protocol.profiles import VALIDATION_PROFILE
 
 _DEFAULT_LIMIT = 2.0
 """The mean distance of the training scans is 1."""

@@ -30,8 +30,9 @@ from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
 from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import VALIDATION_PROFILE, read_tensors
+from fedward_protocol.tensors import read_tensors
 
 
 @dataclass(frozen=True, slots=True)

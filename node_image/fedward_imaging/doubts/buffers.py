@@ -9,7 +9,7 @@ import torch
 from fedward_imaging.doubts import limits, profile
 from fedward_imaging.doubts.pooling import Floats
 from fedward_protocol.plan import Plan
-from fedward_protocol.tensors import PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
+from fedward_protocol.profiles import PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
 
 
 def add_profiles(network: torch.nn.Module, plan: Plan, regions: int = 0) -> None:

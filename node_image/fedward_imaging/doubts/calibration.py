@@ -22,8 +22,8 @@ from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.doubts.profile import Profile, site_profile
 from fedward_protocol.plan import Plan
 from fedward_protocol.prediction_checks import sends_profiles
+from fedward_protocol.profiles import SCAN_PROFILE, VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tensors import SCAN_PROFILE, VALIDATION_PROFILE
 
 T = TypeVar("T")
 

@@ -23,9 +23,9 @@ from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
 from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
+from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.scores.region_metrics import DOUBTS, EXCESS, metric_names
-from fedward_protocol.tensors import VALIDATION_PROFILE
 
 _TEST_TOLERANCE_MM = 1.0
 

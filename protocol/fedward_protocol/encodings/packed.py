@@ -30,8 +30,9 @@ from fedward_protocol.encodings import numbers
 from fedward_protocol.encodings.numbers import Bytes, Precision
 from fedward_protocol.files import FileDigest
 from fedward_protocol.plan import Encoding
+from fedward_protocol.profiles import PROFILES
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import PROFILES, STATISTICS, BlockSource, Layout, Values, blocks
+from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, Values, blocks
 
 MAGIC = b"FEDWARD1"
 """As the length of a safetensors header it would be impossible."""

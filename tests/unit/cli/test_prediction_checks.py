@@ -30,7 +30,8 @@ from fedward_imaging.datasets.discovery.unlabelled import find_scans
 from fedward_imaging.training.pretrained import VARIABLE
 from fedward_operator.hub.planning import UnresolvableError
 from fedward_protocol.pretrained import MOBILENET_V3
-from fedward_protocol.tensors import PROFILES, read_tensors
+from fedward_protocol.profiles import PROFILES
+from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.torch
 

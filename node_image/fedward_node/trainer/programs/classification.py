@@ -37,8 +37,8 @@ from fedward_protocol.plan import Plan, seed_of
 from fedward_protocol.plan.applicability import misplaced_fields
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.pretrained import DINOV2_SMALL
+from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
-from fedward_protocol.tensors import VALIDATION_PROFILE
 
 _SAMPLE = 300
 """The cases in the early check of labels."""
