@@ -83,6 +83,7 @@ def _document(folder: Path, found: Survey) -> dict[str, Any]:
         "statistics": found.statistics.model_dump(mode="json", by_alias=True) if found.statistics else None,
         "account": asdict(found.account) if found.account else None,
         "optedOut": found.opted_out,
+        "setAside": found.set_aside,
         "problems": list(map(asdict, found.problems)),
         "warnings": list(map(asdict, found.notices)),
     }

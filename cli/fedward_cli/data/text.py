@@ -46,6 +46,8 @@ def survey_text(title: str, found: Survey) -> str:
         lines.append(_row("cases", f"{counts}: {sides['training']} for training, {sides['validation']} for validation"))
     if found.opted_out is not None:
         lines.append(_row("opt-outs", f"{_counted(found.opted_out, 'patient')} left out"))
+    if found.set_aside:
+        lines.append(_row("set aside", f"{_counted(found.set_aside, 'case')} left out, as dataset.json asks"))
     if found.statistics:
         source = f", {found.account.sources['patients']}" if found.account else ""
         lines.append(_row("patients", f"{found.statistics.patients}{source}"))

@@ -21,6 +21,7 @@ from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Fold
 from fedward_imaging.datasets.names import missing_channels
 from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.splits.notices import Notice, notices_of
+from fedward_imaging.datasets.splits.set_aside import set_aside
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_imaging.datasets.voxels.checks import with_common_dimensions
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
@@ -78,6 +79,7 @@ class Survey:
         account: how its files and columns were understood.
         opted_out: patients who are left out because of the opt-outs; None without a list.
         brightness: where its pictures are bright; it stays at the site too.
+        set_aside: the number of cases that a person has set aside.
     """
 
     inspection: Inspection
@@ -90,6 +92,7 @@ class Survey:
     account: Account | None = None
     opted_out: int | None = None
     brightness: tuple[float, ...] = ()
+    set_aside: int = 0
 
 
 def survey(
@@ -192,7 +195,17 @@ def survey(
     notices = [*opt_out_notices(folder, data, enrolment.matches), *notices]
     opted_out = len(enrolment.matches.excluded) if enrolment.matches.verdicts else None
     return Survey(
-        inspection, statistics, notices, problems, placed, len(usable), small_groups, account, opted_out, brightness
+        inspection,
+        statistics,
+        notices,
+        problems,
+        placed,
+        len(usable),
+        small_groups,
+        account,
+        opted_out,
+        brightness,
+        len(set_aside(folder)),
     )
 
 
