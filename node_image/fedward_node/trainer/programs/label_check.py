@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from itertools import takewhile
@@ -12,16 +13,19 @@ from typing import Any, TypeAlias
 import fedward
 from fedward_imaging.datasets.dataset import Listed
 from fedward_imaging.label_check.ranking import Doubt, by_patient, ranked
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.files import write_file
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.label_check.findings import Findings, read_findings
 from fedward_protocol.label_check.schedule import complete_round, sample_round
 from fedward_protocol.label_check.verdicts import describe_cause
 from fedward_protocol.plan import Plan, seed_of
-from fedward_protocol.reasons import RefusedError
 
 Compare: TypeAlias = Callable[[Iterable[Listed[Any]]], tuple[list[Doubt], Evidence]]
 """Compares cases with the model that is loaded."""
+
+_MOST_ATTEMPTS = 2
+"""A check that outlasts a round's deadline would otherwise keep the site out of every later round."""
 
 _log = logging.getLogger(__name__)
 
@@ -34,7 +38,7 @@ class LabelCheck:
         plan: the job.
         cases: those of all splits.
         compare: the task's comparison.
-        sample: the most cases in the early check.
+        sample: the cases in the early check, unless `minCases` calls for more.
     """
 
     def __init__(
@@ -44,7 +48,9 @@ class LabelCheck:
         self._plan = plan
         self._cases = cases
         self._compare = compare
-        self._sample_size = sample
+        self._sample_size = max(sample, job.min_cases)
+        self._min_cases = job.min_cases
+        self._attempts: Counter[bool] = Counter()
 
     def run_if_due(self, task: fedward.Task) -> None:
         """Check the model of a task, which must be loaded. A check that was missed or lost is made up for."""
@@ -56,34 +62,46 @@ class LabelCheck:
         before = read_findings(self._path, self._plan)
         if before is not None and (before.evidence.is_complete or not is_complete):
             return
+        self._attempts[is_complete] += 1
+        if self._attempts[is_complete] > _MOST_ATTEMPTS:
+            return
+        try:
+            if findings := self._check(task, model_round, is_complete, before):
+                write_file(self._path, findings.model_dump_json(by_alias=True))
+        except Exception:  # noqa: BLE001 - the training must go on
+            # An error that reached the hub could reveal the patient for whom a model overflows.
+            _log.exception("the labels could not be checked")
+
+    def _check(
+        self, task: fedward.Task, model_round: int, is_complete: bool, before: Findings | None
+    ) -> Findings | None:
+        """Return the findings, or None if the task is stopped first."""
 
         def goes_on(_: object = None) -> bool:
             task.progress(0.0, stage="evaluate")  # a fraction would count the cases
             return not task.stopped
 
         started = time.process_time()
-        try:
-            doubts, evidence = self._compare(takewhile(goes_on, self._cases if is_complete else self._sample()))
-        except RefusedError as refused:
-            # An error that reached the hub could reveal the one patient for whom a chosen model overflows.
-            _log.warning("the labels could not be checked: %s", refused)
-            return
+        doubts, evidence = self._compare(takewhile(goes_on, self._cases if is_complete else self._sample()))
         if task.stopped:
-            return
-        findings = Findings(
+            _log.warning("the round ended before the labels were checked; the job may need a longer deadline")
+            return None
+        if evidence.cause is not None:
+            _log.warning("%s", describe_cause(evidence))
+        return Findings(
             plan_digest=self._plan.digest().hex(),
             round=model_round,
             evidence=replace(evidence, is_complete=is_complete),
             cases=ranked(doubts, self._plan, goes_on),
             cpu_seconds=time.process_time() - started + (before.cpu_seconds if before else 0.0),
         )
-        write_file(self._path, findings.model_dump_json(by_alias=True))
-        if evidence.cause is not None:
-            _log.warning("%s", describe_cause(evidence))
 
     def _sample(self) -> list[Listed[Any]]:
         """Return random cases of as many different patients as possible."""
         shuffled = sorted(range(len(self._cases)), key=lambda index: seed_of(self._plan.seed, "label check", index))
         patients = by_patient([(self._cases[index], index) for index in shuffled])
         turns = sorted((turn, place, index) for place, own in enumerate(patients) for turn, index in enumerate(own))
-        return [self._cases[index] for _, _, index in turns[: self._sample_size]]
+        left_out = {place for _, place, _ in turns[self._sample_size :]}
+        # The results of the two checks must not differ by only a few patients.
+        chosen = turns if is_small_group(len(left_out), self._min_cases) else turns[: self._sample_size]
+        return [self._cases[index] for _, _, index in chosen]

@@ -1,0 +1,48 @@
+"""The check of labels never holds up a training, and its sample singles out no patient."""
+
+from types import SimpleNamespace
+
+import pytest
+from tests.unit.node.factories import make_plan
+
+import fedward
+from fedward_imaging.datasets.dataset import Listed
+from fedward_node.trainer.programs.label_check import LabelCheck
+from fedward_protocol.label_check.evidence import Evidence
+
+
+def compared_cases(state, rounds, patients=30, min_cases=0, then=lambda task: None):
+    """Return how many cases each comparison got in these rounds of a job of 30."""
+    plan = make_plan()
+    plan = plan.model_copy(update={"rounds": plan.rounds.model_copy(update={"count": 30})})
+    job = fedward.Job({}, "north", (), state, min_cases=min_cases, label_findings=state / "findings.json")
+    counts = []
+
+    def compare(cases):
+        counts.append(len(list(cases)))
+        then(task)
+        return [], Evidence()
+
+    check = LabelCheck(job, plan, [Listed(None, None, str(n), "training", None) for n in range(patients)], compare, 20)
+    for number in rounds:
+        task = SimpleNamespace(round=number, trains=True, evaluates=True, stopped=False, progress=lambda *_, **__: None)
+        check.run_if_due(task)
+    return counts
+
+
+def run_out_of_memory(_):
+    raise MemoryError
+
+
+def run_out_of_time(task):
+    task.stopped = True
+
+
+@pytest.mark.parametrize("trouble", [run_out_of_memory, run_out_of_time])
+def test_a_check_that_cannot_finish_is_given_up(tmp_path, trouble):
+    assert compared_cases(tmp_path, range(20, 30), then=trouble) == [30, 30]
+
+
+@pytest.mark.parametrize(("patients", "min_cases", "sample"), [(21, 0, 20), (21, 5, 21), (25, 5, 20), (90, 30, 30)])
+def test_neither_the_sample_nor_the_rest_is_a_small_group(tmp_path, patients, min_cases, sample):
+    assert compared_cases(tmp_path, range(1, 31), patients, min_cases) == [sample, patients]
