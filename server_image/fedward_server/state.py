@@ -389,7 +389,7 @@ def _judge_labels(state: JobState, summaries: Mapping[str, pb.Summaries]) -> Job
     evidence = {**state.label_evidence, **sent}
     if evidence == state.label_evidence:
         return state
-    return replace(state, label_evidence=evidence, label_verdicts=judge(evidence, state.plan))
+    return replace(state, label_evidence=evidence, label_verdicts=judge(evidence, state.plan, state.label_verdicts))
 
 
 def _score(state: JobState, model: events.Model | None, reports: Mapping[str, Evaluated]) -> JobState:

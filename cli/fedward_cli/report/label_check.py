@@ -10,7 +10,7 @@ from fedward_cli.report.rendering import render
 from fedward_protocol.files import replacing
 from fedward_protocol.kept_models import LABELS_PAGE
 from fedward_protocol.label_check.findings import read_findings
-from fedward_protocol.label_check.verdicts import NO_FAULT, WARNINGS, describe_cause, has_learnt
+from fedward_protocol.label_check.verdicts import NO_FAULT, NOT_COMPARED, WARNINGS, describe_cause, has_learnt
 from fedward_protocol.plan import Plan
 
 
@@ -24,11 +24,12 @@ def label_warnings(result: Result) -> Iterator[str]:
 def label_notes(result: Result) -> Iterator[str]:
     """Yield what the check has shown of the other sites, and how many cases people have set aside."""
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
-    if sound := [name for name, each in verdicts.items() if each.reason == NO_FAULT]:
+    sound = [name for name, each in verdicts.items() if each.reason == NO_FAULT and NOT_COMPARED not in each.detail]
+    if sound:
         yield f"No fault that many labels share was found at {', '.join(sound)}. Single labels may still be wrong."
     by_message: dict[str, list[str]] = {}
     for name, each in verdicts.items():
-        if each.reason not in (*WARNINGS, NO_FAULT):
+        if each.reason not in WARNINGS and name not in sound:
             by_message.setdefault(each.detail, []).append(name)
     yield from (f"{', '.join(names)}: {message}" for message, names in by_message.items())
     if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:

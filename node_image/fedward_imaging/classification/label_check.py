@@ -17,6 +17,7 @@ from fedward_imaging.datasets.dataset import Listed
 from fedward_imaging.datasets.examples import Example
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_protocol.classifier import logit_counts
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.label_check.evidence import FEWEST_PATIENTS, Cause, Estimate, Evidence, label_names
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -38,9 +39,11 @@ class _Prediction:
 
 
 def check_classes(
-    logits_of: Callable[[Example[Any]], Floats], plan: Plan, cases: Iterable[Listed[Example[Any]]]
+    logits_of: Callable[[Example[Any]], Floats], plan: Plan, cases: Iterable[Listed[Example[Any]]], min_cases: int = 0
 ) -> tuple[list[Doubt], Evidence]:
     """Return the doubt about each case, and the evidence about the site.
+
+    The agreement leaves out classes of fewer than `min_cases` patients, for which the gateway would withhold it.
 
     Raises:
         RefusedError: a case can no longer be read, or the model's output is not finite.
@@ -58,10 +61,10 @@ def check_classes(
         predictions.append((case, _Prediction(frozenset(known), logarithms, case.split != TRAINING)))
     doubts = [_doubt(case, prediction, targets, names) for case, prediction in predictions]
     patients = by_patient(predictions)
-    of_all = _evidence(patients, targets, names)
+    of_all = _evidence(patients, targets, names, min_cases)
     # Even a linear head learns the swapped classes of a small site. So training cases can accuse it, but not clear it.
     held_out = [[each for each in own if each.is_held_out] for own in patients]
-    return doubts, of_all if of_all.cause else _evidence(held_out, targets, names)
+    return doubts, of_all if of_all.cause else _evidence(held_out, targets, names, min_cases)
 
 
 def _doubt(case: Listed[Any], prediction: _Prediction, targets: Sequence[range], names: Sequence[str]) -> Doubt:
@@ -74,18 +77,22 @@ def _doubt(case: Listed[Any], prediction: _Prediction, targets: Sequence[range],
     return Doubt(case, 1 - float(probabilities[given]), note)
 
 
-def _evidence(patients: Sequence[Sequence[_Prediction]], targets: Sequence[range], names: Sequence[str]) -> Evidence:
+def _evidence(
+    patients: Sequence[Sequence[_Prediction]], targets: Sequence[range], names: Sequence[str], min_cases: int
+) -> Evidence:
     """Judge a site by how the model orders its patients, which does not depend on how common a class is there."""
     pairs = dict(_agreements(patients, targets))
+    # If no pair is large enough, the small ones still serve the hospital's own page.
+    shared = {pair: each for pair, each in pairs.items() if not is_small_group(each.patients, min_cases)} or pairs
     if not pairs:
         return Evidence()
     agreement = Estimate(
-        fmean(each.mean for each in pairs.values()),
-        _ERROR_STEP * math.ceil(fmean(each.error for each in pairs.values()) / _ERROR_STEP),
-        min(each.patients for each in pairs.values()),
+        fmean(each.mean for each in shared.values()),
+        _ERROR_STEP * math.ceil(fmean(each.error for each in shared.values()) / _ERROR_STEP),
+        min(each.patients for each in shared.values()),
     )
     evidence = Evidence(agreement=agreement, is_of_classes=True)
-    for pair, each in sorted(pairs.items(), key=lambda item: item[1].mean):
+    for pair, each in sorted(pairs.items(), key=lambda item: (item[0] not in shared, item[1].mean)):
         if each.mean < min(_SWAPPED, -_STANDARD_ERRORS * each.error):
             swapped = tuple(names[label] for label in pair)
             return replace(evidence, cause=Cause.SWAPPED, cause_patients=each.patients, swapped=swapped)

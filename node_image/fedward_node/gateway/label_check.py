@@ -7,6 +7,7 @@ from pydantic import JsonValue
 from fedward_node.gateway.disclosure import Allowance
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.label_check.evidence import Estimate, Evidence, label_names
+from fedward_protocol.label_check.verdicts import has_learnt
 from fedward_protocol.plan import Plan
 
 _DIGITS = 2
@@ -30,6 +31,8 @@ def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) 
     labels = label_names(plan)
     sizes = {label: rounded(given.sizes.get(label)) for label in labels}
     has_cause = is_enough(given.cause_patients)
+    if given.cause is not None and not has_cause and has_learnt(given):
+        return None  # without the cause, the hub would state that no fault was found
     return Evidence(
         is_complete=given.is_complete,
         agreement=rounded(given.agreement),

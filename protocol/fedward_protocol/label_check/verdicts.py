@@ -23,7 +23,9 @@ SUSPECT = (*(each.value for each in Cause), WIDER, NARROWER, UNEXPLAINED)
 """The codes with which a hospital should be asked to look at its labels."""
 WARNINGS = (*SUSPECT, MODEL_POOR)
 """The codes that the researcher is warned of."""
+NOT_COMPARED = "No other site could be compared, so labels that differ from those of others would go unnoticed."
 
+_FROM_COMPARISON = (WIDER, NARROWER, UNEXPLAINED, MODEL_POOR)
 _LEARNT = 0.5
 """A model that agrees less with a site's labels is no measure of them."""
 _LEAST_SHORTFALL = 0.25
@@ -58,20 +60,33 @@ class Verdict:
     message: str
 
 
-def judge(evidence: Mapping[str, Evidence], plan: Plan) -> dict[str, Verdict]:
-    """Return a verdict for each site that has sent evidence."""
+def judge(
+    evidence: Mapping[str, Evidence], plan: Plan, earlier: Mapping[str, Verdict] | None = None
+) -> dict[str, Verdict]:
+    """Return a verdict for each site that has sent evidence.
+
+    An `earlier` warning stays if it cannot be tested again, because the site or its peers have missed a check.
+    """
     sound = {site: each for site, each in evidence.items() if _is_reference(each)}
     verdicts = {}
     for site, own in evidence.items():
         # A sample is compared with an earlier and weaker model than all cases are.
         peers = {name: each for name, each in sound.items() if name != site and each.is_complete == own.is_complete}
-        verdicts[site] = _verdict(own, peers, plan)
+        before = earlier.get(site) if earlier else None
+        is_out_of_step = not peers and any(name != site for name in sound)
+        if is_out_of_step and own.cause is None and before and before.code in _FROM_COMPARISON:
+            verdicts[site] = before
+        else:
+            verdicts[site] = _verdict(own, peers, plan)
     return verdicts
 
 
 def not_reported(plan: Plan) -> Verdict:
     """Return the verdict for a site that has sent no evidence by the end of a job."""
-    why = "It may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward."
+    why = (
+        "The site may have too few patients, a withdrawal, a policy that withholds the result, or an older Fedward. "
+        "Ask it to look at labels.html, or else at its trainer's log."
+    )
     if is_private(plan):
         why = "In a job with noise for privacy, the result stays at the hospital; ask it to look at labels.html."
     return Verdict(NOT_REPORTED, f"No check of the labels was reported. {why}")
@@ -116,8 +131,8 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
     if not has_learnt(own):
         doubt = f"Either it has learnt too little, or many labels are wrong; Fedward cannot tell which. {_LOOK}"
         return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}")
-    limit = "Single labels may still be wrong" if peers else "No other site could be compared"
-    return Verdict(NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}.")
+    limit = "Single labels may still be wrong." if peers else NOT_COMPARED
+    return Verdict(NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}")
 
 
 def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:

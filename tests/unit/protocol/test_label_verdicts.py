@@ -59,3 +59,12 @@ def test_the_checks_use_validated_models_and_come_early_in_a_long_job(rounds, ev
     changes = {"rounds": {"count": rounds}, "evaluation": {"every": every}}
     plan = plan.model_copy(update={key: getattr(plan, key).model_copy(update=each) for key, each in changes.items()})
     assert (sample_round(plan), complete_round(plan)) == checked
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "code"), [(False, True, "MasksWider"), (True, False, "MasksWider"), (True, True, SOUND)]
+)
+def test_only_a_new_comparison_lifts_a_warning(own, other, code):
+    early = judge({"a": site(), "b": site(size=1.5)}, make_plan())
+    later = {"a": site(is_complete=other), "b": site(size=1 if own else 1.5, is_complete=own)}
+    assert judge(later, make_plan(), early)["b"].code == code

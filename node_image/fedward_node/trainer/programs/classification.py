@@ -81,7 +81,9 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
     samples = len({each.patient for each in counted}) if is_private else len(counted)
     groups = CaseGroups(job, plan)
     described = describable(cases.listed, VALIDATION, job.min_cases)
-    compare = partial(check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan)
+    compare = partial(
+        check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan, min_cases=job.min_cases
+    )
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
     for task in _connect(tensors, cases, samples):
         task.load(tensors)
@@ -154,7 +156,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     calibration = Calibration(plan, cases.listed, lambda example: example.kept(), job.min_cases)
     counted = _counted_for_training(cases)
     trained = cases.training or counted
-    compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan)
+    compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan, min_cases=job.min_cases)
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
     for task in _connect(network, cases, len(counted)):
         task.load(network)

@@ -15,13 +15,13 @@ TRUTH = np.arange(60) % 3
 LOGITS = 4 * np.eye(3)[TRUTH] + np.random.default_rng(0).normal(size=(60, 3))
 
 
-def check(classes, logits, names=("a", "b", "c"), tests=0, split="validation"):
+def check(classes, logits, names=("a", "b", "c"), tests=0, split="validation", min_cases=0):
     plan = classifier_plan([{"name": "kind", "classes": names}])
     cases = [
         Listed(None, None, str(n), "test" if n < tests else split, Example(None, str(n), (int(own),), logits[n]))
         for n, own in enumerate(classes)
     ]
-    return check_classes(lambda each: each.kept, plan, cases)
+    return check_classes(lambda each: each.kept, plan, cases, min_cases)
 
 
 def test_one_wrong_class_is_the_most_doubtful_and_accuses_no_site():
@@ -45,3 +45,9 @@ def test_the_agreement_follows_from_the_auc_without_the_test_patients():
     logits = LOGITS[:, 1:2].round()
     _, evidence = check(TRUTH > 0, logits, ("a", "b"), tests=10)
     assert evidence.agreement.mean == pytest.approx(2 * roc_auc_score(TRUTH[10:] > 0, logits[10:, 0]) - 1)
+
+
+def test_a_rare_class_does_not_keep_the_swap_of_two_common_ones_at_the_site():
+    is_kept = (TRUTH != 1) | (np.arange(60) < 12)
+    _, evidence = check(2 - TRUTH[is_kept], LOGITS[is_kept], min_cases=5)
+    assert (evidence.swapped, evidence.cause_patients, evidence.agreement.patients) == (("a", "c"), 20, 20)

@@ -19,8 +19,8 @@ GIVEN = Evidence(
 )
 
 
-async def released(site, **policy):
-    left = await leaving(site, Summaries(label_check=GIVEN), asked=False, test=False, **policy)
+async def released(site, given=GIVEN, **policy):
+    left = await leaving(site, Summaries(label_check=given), asked=False, test=False, **policy)
     return Summaries.read(left.summaries).label_check
 
 
@@ -47,3 +47,8 @@ async def test_only_rounded_means_of_enough_patients_leave_and_the_log_has_them(
 )
 async def test_nothing_leaves_a_small_a_strict_or_a_private_site(site, policy):
     assert await released(site, **policy) is None
+
+
+async def test_a_site_whose_fault_is_withheld_does_not_look_sound(site):
+    shifted = replace(GIVEN, agreement=Estimate(0.8, 0.02, 12), cause=Cause.SHIFTED)
+    assert await released(site, shifted, min_cases=7) is None
