@@ -22,7 +22,7 @@ Row = tuple[int, Sequence[str]]
 
 _AGREEMENT = re.compile(r"consent|einwillig|einverst|(?<![a-z])opt(ed)?[\W_]*in(?![a-z])", re.IGNORECASE)
 _REFUSAL = re.compile(rf"{OPT_OUT.pattern}|{SIMILAR.pattern}|withdrew", re.IGNORECASE)
-_NEGATION = re.compile(r"refus|declin|denied|without|missing|(?<![a-z])(not|non|un|kein|ohne)", re.IGNORECASE)
+_NEGATION = re.compile(r"refus|declin|denied|without|missing|(?<![a-z])(not|non|un(?!ter)|kein|ohne)", re.IGNORECASE)
 _YES = re.compile(
     r"y(es)?|true|1([.,]0)?|x|ja?|wahr|given|granted|signed|obtained|consented"
     r"|\d{1,4}[-./]\d\d?[-./]\d{1,4}([ T][\d:]+)?",

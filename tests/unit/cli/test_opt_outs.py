@@ -273,6 +273,8 @@ def test_an_inspection_fails_on_a_list_that_it_cannot_read(north, tmp_path, monk
         ("withdrawal.txt", "P2", True),
         ("objections.txt", "P2", True),
         ("labels.csv", "patient,consent,consent_date,opt_out\nP1,Yes,2026-03-04,\nP2,1,4.3.26,no\n\n", False),
+        ("labels.csv", "Patient,Einwilligung unterschrieben\nP1,ja", False),
+        ("labels.csv", "Patient,Einwilligung unterschrieben\nP1,nein", True),
         ("labels.csv", "patient,withdrawal_time,note\nP1,7,consent given\nP2,9,", False),
     ],
 )
