@@ -18,7 +18,7 @@ def total(subject: Subject) -> str:
     if math.isinf(spent.patients) and not spent.updates:
         return "Jobs have already sent updates of this data set without noise, so their total ε has no limit."
     amount = f"{spent.updates:.3g} through filters" if math.isinf(spent.patients) else f"{spent.patients:.3g}"
-    return f"All jobs on this data set have spent a total of ε = {amount} so far. No ε counts scores without noise."
+    return f"So far, the jobs on this data set add up to ε = {amount}. Scores sent without noise reveal more than that."
 
 
 def remaining(subject: Subject) -> Iterator[str]:

@@ -20,6 +20,7 @@ NOT_STATED = "NOT STATED"
 DISCLAIMER = "This page is no legal advice, and does not say that the study complies with any law."
 
 _SHARED = {"counts": "its number of cases", "statistics": "statistics, such as the number of cases of each diagnosis"}
+_RESULTS = "Patients' names, diagnoses, results and sample pictures"
 _NEARLY_CERTAIN = 0.999
 
 
@@ -58,7 +59,7 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
         (
             "Kept outside",
             "The hub keeps models and scores until the researcher deletes the job. Recipients can keep and pass on "
-            'their copies. Only the promise under "Retention" limits this, and Fedward cannot enforce it.',
+            'their copies. Only a promise under "Retention" limits this, and Fedward cannot enforce it.',
         ),
     ]
 
@@ -104,6 +105,8 @@ def _worst_case(account: Account) -> Iterator[str]:
     if account.sends_updates or account.sends_scores:
         yield "This takes a deliberate attempt."
         yield "To put a name to it, they need other knowledge, such as that patient's scan."
+    if losses and account.share == "statistics":
+        yield "The statistics have no noise, and their changes can show a diagnosis."
     yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
 
 
@@ -129,11 +132,11 @@ def _undoing(account: Account) -> Iterator[str]:
         yield "This job ignores your list of withdrawals: stop it, and remove the patient's files."
     else:
         yield f"If a patient withdraws, your staff list them in {OPT_OUT_FILE}."
-        yield "One command then erases their scans, names and results from Fedward's files at your hospital."
         if account.is_foreign:
-            yield "The researcher's program could ignore that list."
+            yield "The researcher's program could ignore that list and keep copies. To delete those, stop the job."
         else:
             yield "The job stops using them from its next round of training."
+            yield "One command erases Fedward's copies of their scans, name and results, but not your data set."
     yield "Nothing that was sent can be recalled, and a withdrawal does not change a model that has been trained."
 
 
@@ -152,11 +155,11 @@ def _noise(account: Account) -> Iterator[str]:
     of_change = max(loss.of_change or math.inf for loss in losses)
     covered = ["updates"] if account.sends_updates and not _has_exposed_updates(account) else []
     covered += ["scores"] if account.sends_scores and not _has_exposed_scores(account) else []
-    yield f"Random noise limits what the {' and '.join(covered)} reveal, and covers nothing else."
-    yield f"The limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
+    yield f"Random noise limits what the {' and '.join(covered)} reveal. Nothing else has noise."
+    yield f"For this job alone, the limit is ε (epsilon) = {epsilon:.3g}; smaller is safer."
     yield f"Somebody who is 50 % sure that a patient took part can become {certainty(epsilon)} sure."
     yield f"Between two diagnoses, they can go from 50 % to {certainty(of_change)}."
-    yield "This is for an attacker who knows all other patients."
+    yield "This holds even if they know the data of all other patients."
     yield f"The limit can fail with a chance (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
     if account.protects_training and shared_noise.settings_of(account.plan):
         yield "It holds only if the other hospitals add their part of the noise."
@@ -180,9 +183,10 @@ def _kept_here(subject: Subject, account: Account) -> Iterator[str]:
     when = "when you stop the job" if account.is_foreign else "when the job completes or you stop it"
     yield f"Working copies of scans are deleted {when}{last_day}."
     if days := policy.retention_days:
-        yield f"Named results and coded diagnoses are erased {days} day{'s' * (days > 1)} after the job last ran."
+        yield f"{_RESULTS} are erased {days} day{'s' * (days > 1)} after the job last ran."
     else:
-        yield "Named results and coded diagnoses have NO TIME LIMIT; your policy can set one (retentionDays)."
+        yield f"{_RESULTS} have NO TIME LIMIT; your policy can set one (retentionDays)."
     if models := DEFAULT_KEEP if policy.keep_models is None else policy.keep_models:
-        yield f"The model stays while it is among your latest {models}."
+        yield f"Your hospital keeps its {models} latest trained model{'s' * (models > 1)}."
     yield "The log of what was sent, and a list of who took part under pseudonyms, stay for good."
+    yield "Erasing needs Fedward 0.5 or later at your hospital."

@@ -100,7 +100,7 @@ def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[
     yield from _gaps_in_statement(subject.plan)
     yield from budgets.unlimited_sums(subject, account)
     if warnings:
-        yield f"Have your IT staff explain the warnings on the second sheet ({warnings})."
+        yield f"Have your IT staff explain the {warnings} warning{'s' * (warnings > 1)} on the second sheet."
 
 
 def _gaps_in_statement(plan: Plan) -> Iterator[str]:

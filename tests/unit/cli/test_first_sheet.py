@@ -7,6 +7,7 @@ import pytest
 from tests.unit.cli.test_guarantees import head
 from tests.unit.cli.test_review import script, subject
 from tests.unit.operator.site.conftest import plan_for, policy
+from tests.unit.operator.site.test_terms import offering
 
 from fedward_cli.cluster.gateway import Spent
 from fedward_cli.study.pages import as_html
@@ -35,6 +36,13 @@ def test_the_worst_case_follows_from_what_protects_the_job(plan, dangers):
     assert re.findall("parts of a scan|from the scores|better guess|nearly certain|hide scans", worst) == dangers
     assert ("No scans" in receives) == ("sends no scans" in found.guarantee)
     assert "does not change a model" in undo
+    assert ("One command erases" in undo) == plan.model.is_built_in
+
+
+@pytest.mark.parametrize("share", ["counts", "statistics"])
+def test_the_worst_case_of_a_private_job_admits_exact_statistics(share):
+    _, (_, worst), _ = review(subject(private(1), offering(share=share))).opening
+    assert ("statistics have no noise" in worst) == (share == "statistics")
 
 
 def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
