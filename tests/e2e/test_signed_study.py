@@ -106,14 +106,17 @@ def end_study_at_north(federation, name):
     named = {path.name for path in files_naming(trainer, ANY_PATIENT)}
     assert {"cases.csv", cohort_program.PREPARED} <= named
 
+    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north")
+    assert f"held: the trainer's volume and log of {RESEARCH}/{name}" in federation.fedward(hospital, *ask)
+
     federation.fedward(hospital, "decline", name, "-n", "north")
     left = ("get", "pvc,jobs,pods", "-n", "north", "-l", f"{naming.LABEL_SITE_JOB}={site_job}", "-o", "name")
     wait_until("the trainer's objects are deleted", lambda: hospital.kubectl(*left).split(), is_it=lambda it: not it)
     wait_until("its volume is deleted", lambda: not trainer.exists())
     assert files_naming(gateway, ANY_PATIENT) + files_naming(log, ANY_PATIENT) == []
 
-    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north")
     assert "erased: fingerprints" in federation.fedward(hospital, *ask, "--erase")
+    assert "No copy of their name" in federation.fedward(hospital, *ask)
 
     def causes():
         erasures = [each["facts"] for each in read_records(log) if each["event"] == "erased"]

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterator
 from dataclasses import dataclass
 
 from fedward_cli.cluster.approvals import SITE_JOBS
-from fedward_cli.cluster.kubectl import kubectl, listed, within
+from fedward_cli.cluster.kubectl import Object, kubectl, listed, within
 from fedward_operator import conditions, naming, reasons
 
 _KINDS = "jobs.batch,persistentvolumeclaims"
@@ -34,6 +34,17 @@ class TrainerState:
         kubectl(["delete", _KINDS, "-l", selector, f"--timeout={_DELETED_WITHIN}", *within(namespace)])
 
 
+def after_decline(site_job: Object) -> str:
+    """Return what becomes of the state of a SiteJob, as that was before a decline."""
+    if _verdict(site_job) != reasons.DECLINED:
+        return "From version 0.5 on, the site also deletes the trainer's volume, with its prepared scans and scores."
+    name, namespace = site_job["metadata"]["name"], site_job["metadata"]["namespace"]
+    return (
+        "It was declined before, so nothing is deleted now. If that was before version 0.5, delete its prepared scans "
+        f"and scores with:\n  kubectl delete {_KINDS} -l {naming.LABEL_SITE_JOB}={name} -n {namespace}"
+    )
+
+
 def trainer_states(namespace: str | None, job_uids: Container[str]) -> Iterator[TrainerState]:
     """Yield the states that are left of some jobs."""
     objects = listed(kubectl, _KINDS, "-l", naming.LABEL_SITE_JOB, *within(namespace))
@@ -41,7 +52,12 @@ def trainer_states(namespace: str | None, job_uids: Container[str]) -> Iterator[
     for found in listed(kubectl, SITE_JOBS, *within(namespace)):
         name, job = found["metadata"]["name"], found["spec"]["job"]
         recorded = (found.get("status") or {}).get("conditions") or ()
-        verdict = (conditions.find(recorded, "Admitted") or {}).get("reason")
-        has_ended = conditions.find_outcome(recorded) is not None or verdict in (reasons.DECLINED, reasons.TERMS_ENDED)
+        is_refused = _verdict(found) in (reasons.DECLINED, reasons.TERMS_ENDED)
+        has_ended = conditions.find_outcome(recorded) is not None or is_refused
         if name in owners and job["uid"] in job_uids:
             yield TrainerState(name, f"{job['namespace']}/{job['name']}", job["uid"], has_ended)
+
+
+def _verdict(site_job: Object) -> str | None:
+    recorded = (site_job.get("status") or {}).get("conditions") or ()
+    return (conditions.find(recorded, "Admitted") or {}).get("reason")

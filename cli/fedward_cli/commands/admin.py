@@ -76,6 +76,7 @@ def decline(
     "fedward approve" admits the job again, but does not bring back the volume or its local layers.
     """
     from fedward_cli.cluster import approvals
+    from fedward_cli.cluster.trainer_states import after_decline
     from fedward_operator.site.views import LONGEST_REASON
 
     if len(reason) > LONGEST_REASON:
@@ -85,7 +86,7 @@ def decline(
     approvals.wait_until_declined(request)
     done = "Withdrew the approval of" if request.is_approved else "Declined"
     typer.echo(f"{done} {request.details['job']}. It does not run here; what has left already cannot be recalled.")
-    typer.echo("From version 0.5 on, the site also deletes the trainer's volume, with its prepared scans and scores.")
+    typer.echo(after_decline(request.found))
 
 
 def approve(

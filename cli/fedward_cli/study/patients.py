@@ -85,7 +85,8 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False) ->
 
     try:
         found = ask_for_copies()
-        states = list(trainer_states(namespace, {use.record.job.uid for use in uses}))
+        # These include jobs that could not use the patient's scans: their logs name the cases.
+        states = list(trainer_states(namespace, found["jobs"]))
     except ClusterError as error:
         if erase:
             raise
@@ -98,7 +99,8 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False) ->
             state.delete(namespace)
         found = ask_for_copies("--erase", f"--by={user}", *(f"--volume={state.job_uid}" for state in ended))
     answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
-    answer.add_copies((f"the trainer's volume and log of {state.job}, whole" for state in ended), are_erased=erase)
+    volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in ended)
+    answer.add_copies(volumes, are_erased=erase)
     departed = {use.record.job.uid for use in uses if use.has_left}
     for state in states:
         if not state.has_ended and state.job_uid not in departed:

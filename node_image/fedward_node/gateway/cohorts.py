@@ -69,18 +69,22 @@ class CohortStore:
         return datetime.fromtimestamp(self._path(job, "job").stat().st_mtime, UTC)
 
     def patients_with(self, pseudonyms: Collection[str]) -> dict[str, set[str]]:
-        """Return for each data set the patients that pseudonyms mean. Not every job has each case of a patient."""
+        """Return, by job uid, the patients that pseudonyms mean. The jobs of one data set are read together."""
+        records = self.records()
         found: dict[str, set[str]] = {}
-        for record in self.records():
-            found.setdefault(record.dataset, set()).update(self.cohort(record.job.uid).patients_with(pseudonyms))
-        return {dataset: patients.intersection(pseudonyms) or patients for dataset, patients in found.items()}
+        for dataset in {record.dataset for record in records}:
+            jobs = [record.job.uid for record in records if record.dataset == dataset]
+            owners = {(each.case, each.patient) for job in jobs for each in self.cohort(job).members}
+            patients = _patients_meant(pseudonyms, owners)
+            found |= {job: patients & {each.patient for each in self.cohort(job).members} for job in jobs}
+        return found
 
     def uses(self, pseudonyms: Collection[str]) -> Iterator[PatientUse]:
         """Yield how each job has used the patient who has, or whose case has, one of these pseudonyms."""
-        by_dataset = self.patients_with(pseudonyms)
+        by_job = self.patients_with(pseudonyms)
         for record in self.records():
             members = self.cohort(record.job.uid).members
-            patients = by_dataset[record.dataset]
+            patients = by_job.get(record.job.uid, set())
             counts = Counter((each.part, each.has_left) for each in members if each.patient in patients)
             for (part, has_left), cases in counts.items():
                 if part != "unused":
@@ -188,6 +192,14 @@ class Cohorts:
         return CohortRecord(
             job=token.job, dataset=token.dataset, fixed_at=datetime.now(UTC), continues=tuple(sorted(continues))
         )
+
+
+def _patients_meant(pseudonyms: Collection[str], owners: Collection[tuple[str, str]]) -> set[str]:
+    """Return whom pseudonyms mean among pairs of a case and its patient. Case 17 need not be one of patient 17."""
+    with_own_names = {patient for case, patient in owners if case != patient}
+    meant = with_own_names.intersection(pseudonyms) or {patient for case, patient in owners if case in pseudonyms}
+    # A job that did not know the patients has taken each of their cases for one.
+    return meant | ({case for case, patient in owners if patient in meant} - with_own_names)
 
 
 def _sizes_of(cohort: Cohort) -> dict[Part, PartSize]:

@@ -35,7 +35,7 @@ def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
 def copies_of(
     state: Path, key: bytes, pseudonym: str, *, erase: bool = False, volumes: Collection[str] = (), by: str = ""
 ) -> dict[str, Any]:
-    """Return the path and the content of each copy of a patient, and the folders that cannot be searched.
+    """Return path and content of each copy of a patient, the jobs that have read them, and unsearchable folders.
 
     Args:
         state: the gateway's folder.
@@ -48,14 +48,20 @@ def copies_of(
     store, holdings = CohortStore(state), Holdings(state)
     patients = store.patients_with({pseudonym})
     found = []
-    for stored in holdings.jobs():
-        selection = Selection(key, store.cohort(stored.job.uid), patients.get(stored.dataset) or {pseudonym})
+    jobs = holdings.jobs()
+    for stored in jobs:
+        cohort = store.cohort(stored.job.uid)
+        in_dataset = {each for job in jobs if job.dataset == stored.dataset for each in patients.get(job.job.uid, ())}
+        # In a job without this patient, a case of that name is somebody else's.
+        only_cases = {each.case for each in cohort.members}.difference(patients.get(stored.job.uid, ()))
+        selection = Selection(key, cohort, (in_dataset or {pseudonym}) - only_cases)
         copies = list(holdings.of_patients(stored, selection))
         found += [(str(copy.path.relative_to(state)), copy.content) for copy in copies]
         has_volume = stored.job.uid in volumes
         if erase and (copies or has_volume):
             stored.erase(copies, Cause.REQUEST, PendingRecords(state).append, by=by or None, volume=has_volume)
-    return {"copies": found, "unreadable": list_models(state / "models").unreadable}
+    readers = sorted(job for job, own in patients.items() if own)
+    return {"copies": found, "jobs": readers, "unreadable": list_models(state / "models").unreadable}
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from tests.unit.operator.site.conftest import VOLUME, plan_for, policy, resource, site_job
 
+from fedward_cli.cluster.trainer_states import after_decline
 from fedward_node.gateway.accounting import Cost
 from fedward_node.gateway.audit import AuditLog
 from fedward_node.gateway.cohorts import CohortStore
@@ -97,11 +98,11 @@ def test_a_patient_is_found_by_any_of_their_cases(pod, command):
         assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
 
 
-@pytest.mark.parametrize("has_ended", [True, False])
-def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs_it(pod, command, has_ended):
+@pytest.mark.parametrize(("has_ended", "part"), [(True, "unused"), (False, "training")])
+def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs_it(pod, command, has_ended, part):
     store, job = CohortStore(pod / "state"), plan_for().job
     store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
-    member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), "training", label="a" * 16)
+    member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), part, label="a" * 16)
     store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
     status = {"conditions": [{"type": "Completed", "status": str(has_ended)}]}
     answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()) | {"status": status})
@@ -111,3 +112,9 @@ def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs
     command("audit", "patient", "P1", "--erase", code=0 if has_ended else 1)
 
     assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (has_ended, "")
+
+
+@pytest.mark.parametrize(("verdict", "said"), [("PolicyAllows", "also deletes"), ("Declined", "site-job=brain-1")])
+def test_a_second_decline_does_not_claim_to_delete_the_volume(verdict, said):
+    status = {"conditions": [{"type": "Admitted", "reason": verdict}]}
+    assert said in after_decline(resource("brain-1", site_job()) | {"status": status})

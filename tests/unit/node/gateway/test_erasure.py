@@ -10,7 +10,8 @@ from tests.unit.node.gateway.test_evaluations import leaving
 from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.erasure import PendingRecords
 from fedward_node.gateway.records import copies_of
-from fedward_protocol.datasets.cohort import Changes, Cohort, Member, key_id, pseudonym
+from fedward_protocol.datasets.cohort import Changes, Cohort, CohortRecord, Member, key_id, pseudonym
+from fedward_protocol.plan import JobIdentity
 from fedward_protocol.scores.estimates.means import summarise
 from fedward_protocol.scores.overall import WITHHELD
 from fedward_protocol.scores.summaries import Summaries
@@ -96,3 +97,30 @@ async def test_exact_scores_end_when_their_own_split_loses_a_patient(site, chang
     await site.restart()
     left = await validate(scored)
     assert (list(left.metrics), left.HasField("summaries")) == (names, names == ["dice"])
+
+
+BEFORE_AND_AFTER_GROUPING = [{"P1a": "P1a", "P1b": "P1b", "P2a": "P2a"}, {"P1a": "P1", "P1b": "P1", "P2a": "P2"}]
+
+
+@pytest.mark.parametrize(
+    ("jobs", "name", "kept"),
+    [
+        ([{"17": "8"}, {"17": "8", "40": "17"}], "17", ["17"]),  # patient 17 came after the first job
+        ([{"17": "8", "40": "17"}], "8", ["40"]),
+        (BEFORE_AND_AFTER_GROUPING, "P1", ["P2a"]),
+        (BEFORE_AND_AFTER_GROUPING, "P1a", ["P2a"]),
+    ],
+)
+def test_a_name_means_the_same_person_in_all_jobs_of_a_data_set(tmp_path, jobs, name, kept):
+    """Each job is given as the patient of each case."""
+    store = CohortStore(tmp_path)
+    for number, owners in enumerate(jobs):
+        job = JobIdentity(name="liver", namespace="research", uid=f"uid-0000{number}")
+        store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+        members = (Member(pseudonym(KEY, case), pseudonym(KEY, who), "test", "a" * 16) for case, who in owners.items())
+        store.write_cohort(job.uid, Cohort(key_id(KEY), tuple(members)))
+
+    copies_of(tmp_path, KEY, pseudonym(KEY, name), erase=True)
+
+    left = [[each.case for each in store.cohort(record.job.uid).members if each.image] for record in store.records()]
+    assert left == [[pseudonym(KEY, case) for case in kept]] * len(jobs)
