@@ -106,7 +106,7 @@ def end_study_at_north(federation, name):
     named = {path.name for path in files_naming(trainer, ANY_PATIENT)}
     assert {"cases.csv", cohort_program.PREPARED} <= named
 
-    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north")
+    ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north", "--only=brats")
     assert f"held: the trainer's volume and log of {RESEARCH}/{name}" in federation.fedward(hospital, *ask)
 
     federation.fedward(hospital, "decline", name, "-n", "north")

@@ -82,6 +82,10 @@ def patient(
         Path | None, typer.Option("--from", metavar="DIR", help="The --out folder of a run, instead of a cluster.")
     ] = None,
     erase: Annotated[bool, typer.Option("--erase", help="Erase the copies, and record that in the audit log.")] = False,
+    only: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="The data set, or a run's site, if several have that name. Repeatable."),
+    ] = None,
 ) -> None:
     """List the jobs and models that have used a patient, and the copies that Fedward holds of their data.
 
@@ -92,9 +96,9 @@ def patient(
     if source is not None and namespace is not None:
         raise InputError("--from and --namespace both name the site; give one of them")
     if source is not None:
-        answer = patients.search_run(name, source, erase=erase)
+        answer = patients.search_run(name, source, erase=erase, only=only or ())
     else:
-        answer = patients.search_hospital(name, namespace, erase=erase)
+        answer = patients.search_hospital(name, namespace, erase=erase, only=only or ())
     typer.echo("\n".join(answer.text(is_erased=erase)))
     if erase and (answer.obstacles or not answer.is_known):
         raise typer.Exit(FAILED)

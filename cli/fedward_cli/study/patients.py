@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path, PurePath
@@ -70,18 +70,20 @@ class Answer:
         return [*lines, _CAVEAT]
 
 
-def search_hospital(name: str, namespace: str | None, *, erase: bool = False) -> Answer:
-    """Search a site's gateway and its trainers' states.
+def search_hospital(name: str, namespace: str | None, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
+    """Search a site's gateway and its trainers' states, for copies of all data sets or `only` of some.
 
     Raises:
         ClusterError: the site cannot be searched, or the user may not erase.
+        InputError: it is unclear who is meant.
     """
     key = gateway.cohort_key(namespace)
     answer = Answer()
     uses = answer.add_uses(gateway.ask(namespace, "patient", pseudonym(key, name)), key)
 
     def ask_for_copies(*options: str) -> Any:
-        return gateway.ask(namespace, "copies", pseudonym(key, name), *options, given=f"{key.hex()}\n")
+        datasets = [f"--dataset={each}" for each in only]
+        return gateway.ask(namespace, "copies", pseudonym(key, name), *datasets, *options, given=f"{key.hex()}\n")
 
     try:
         found = ask_for_copies()
@@ -92,6 +94,7 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False) ->
             raise
         answer.obstacles.append(f"the copies are not listed: {error}")
         return answer
+    _check_choice(set(found["jobs"].values()), only, "data set", erase=erase)
     ended = [state for state in states if state.has_ended]
     if erase:
         user = user_name(kubectl)
@@ -114,11 +117,12 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False) ->
     return answer
 
 
-def search_run(name: str, out: Path, *, erase: bool = False) -> Answer:
-    """Search each site of a local run.
+def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
+    """Search each site of a local run, or `only` some.
 
     Raises:
-        InputError: the folder has no run with cohorts, or an erasure finds it in use or cannot be recorded.
+        InputError: the folder has no run with cohorts, it is unclear who is meant,
+            or an erasure finds it in use or cannot be recorded.
     """
     folder = Folder(out)
     if not key_file(folder).exists():
@@ -126,10 +130,14 @@ def search_run(name: str, out: Path, *, erase: bool = False) -> Answer:
     key = key_file(folder).read_bytes()
     answer = Answer()
     with locked(folder) if erase else nullcontext():
-        for site in folder.read_plan().sites:
-            answer.add_uses(uses_of(folder.gateway(site), pseudonym(key, name)), key, f"{site}: ")
-            files = SiteFiles(folder, site)
-            copies = files.copies_of({pseudonym(key, name)})
+        sites = {site: SiteFiles(folder, site) for site in folder.read_plan().sites if not only or site in only}
+        uses = {site: uses_of(folder.gateway(site), pseudonym(key, name)) for site in sites}
+        held = {site: files.copies_of({pseudonym(key, name)}) for site, files in sites.items()}
+        _check_choice({site for site in sites if held[site] or uses[site]["uses"]}, only, "site", erase=erase)
+        for site, files in sites.items():
+            answer.add_uses(uses[site], key, f"{site}: ")
+            # Searched again, because an erasure at another site may have changed a log that they share.
+            copies = files.copies_of({pseudonym(key, name)}) if erase and held[site] else held[site]
             try:
                 files.erase(copies if erase else (), Cause.REQUEST)
             except RefusedError as refused:
@@ -148,6 +156,17 @@ def at_hospital(name: str, namespace: str | None) -> list[str]:
 def in_run(name: str, out: Path) -> list[str]:
     """Return the lines of `search_run`."""
     return search_run(name, out).text(is_erased=False)
+
+
+def _check_choice(places: set[str], only: Collection[str], kind: str, *, erase: bool) -> None:
+    """Refuse to guess among the places that have a name: each may number its patients from 1."""
+    if unknown := sorted(set(only) - places):
+        raise InputError(f"--only {unknown[0]}: no such {kind} has this patient; list them without --only and --erase")
+    if erase and not only and len(places) > 1:
+        raise InputError(
+            f"the {kind}s {', '.join(sorted(places))} have this name, perhaps for different people, so nothing was "
+            f"erased; add --only NAME for each {kind} that you mean"
+        )
 
 
 def _describe(use: PatientUse) -> str:

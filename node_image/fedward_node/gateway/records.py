@@ -33,9 +33,16 @@ def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
 
 
 def copies_of(
-    state: Path, key: bytes, pseudonym: str, *, erase: bool = False, volumes: Collection[str] = (), by: str = ""
+    state: Path,
+    key: bytes,
+    pseudonym: str,
+    *,
+    erase: bool = False,
+    volumes: Collection[str] = (),
+    by: str = "",
+    datasets: Collection[str] = (),
 ) -> dict[str, Any]:
-    """Return path and content of each copy of a patient, the jobs that have read them, and unsearchable folders.
+    """Return path and content of each copy of a patient, their jobs with the data sets, and unsearchable folders.
 
     Args:
         state: the gateway's folder.
@@ -44,11 +51,13 @@ def copies_of(
         erase: also erase the copies, and record that.
         volumes: uids of the jobs whose trainers' volumes the caller has deleted, for the record.
         by: who has asked for the erasure, for the record.
+        datasets: search only these; all if there are none.
     """
     store, holdings = CohortStore(state), Holdings(state)
     patients = store.patients_with({pseudonym})
     found = []
-    jobs = holdings.jobs()
+    holders = {}
+    jobs = [each for each in holdings.jobs() if not datasets or each.dataset in datasets]
     for stored in jobs:
         cohort = store.cohort(stored.job.uid)
         in_dataset = {each for job in jobs if job.dataset == stored.dataset for each in patients.get(job.job.uid, ())}
@@ -57,11 +66,12 @@ def copies_of(
         selection = Selection(key, cohort, (in_dataset or {pseudonym}) - only_cases)
         copies = list(holdings.of_patients(stored, selection))
         found += [(str(copy.path.relative_to(state)), copy.content) for copy in copies]
+        if copies or selection.patients:
+            holders[stored.job.uid] = stored.dataset
         has_volume = stored.job.uid in volumes
         if erase and (copies or has_volume):
             stored.erase(copies, Cause.REQUEST, PendingRecords(state).append, by=by or None, volume=has_volume)
-    readers = sorted(job for job, own in patients.items() if own)
-    return {"copies": found, "jobs": readers, "unreadable": list_models(state / "models").unreadable}
+    return {"copies": found, "jobs": holders, "unreadable": list_models(state / "models").unreadable}
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
@@ -83,6 +93,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     copies.add_argument("pseudonym")
     copies.add_argument("--erase", action="store_true")
     copies.add_argument("--volume", action="append", default=[], help="uid of a job whose volume was deleted")
+    copies.add_argument("--dataset", action="append", default=[], help="search only this data set")
     copies.add_argument("--by", default="", help="who asks for the erasure")
     spent = questions.add_parser("spent", help="the ε that a data set has spent")
     spent.add_argument("dataset")
@@ -93,7 +104,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
         json.dump(uses_of(chosen.state, chosen.pseudonym), sys.stdout)
     elif chosen.question == "copies":
         key = bytes.fromhex(sys.stdin.readline())
-        found = copies_of(chosen.state, key, chosen.pseudonym, erase=chosen.erase, volumes=chosen.volume, by=chosen.by)
+        found = copies_of(
+            chosen.state,
+            key,
+            chosen.pseudonym,
+            erase=chosen.erase,
+            volumes=chosen.volume,
+            by=chosen.by,
+            datasets=chosen.dataset,
+        )
         json.dump(found, sys.stdout)
     else:
         json.dump(spent_of(chosen.state, chosen.dataset, chosen.delta, chosen.same_patients), sys.stdout)

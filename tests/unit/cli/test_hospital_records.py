@@ -118,3 +118,20 @@ def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs
 def test_a_second_decline_does_not_claim_to_delete_the_volume(verdict, said):
     status = {"conditions": [{"type": "Admitted", "reason": verdict}]}
     assert said in after_decline(resource("brain-1", site_job()) | {"status": status})
+
+
+def test_a_namesake_in_another_data_set_is_not_erased(pod, command):
+    store = CohortStore(pod / "state")
+    member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), "training", label="a" * 16)
+    for dataset in ("liver", "brain"):
+        job = JobIdentity(name=dataset, namespace="research", uid=f"uid-{dataset}")
+        store.write_record(CohortRecord(job=job, dataset=dataset, fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+        store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
+    answer(pod, "sitejobs.fedward.io")
+    answer(pod, "jobs.batch,persistentvolumeclaims")
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    assert "brain, liver" in command("audit", "patient", "P1", "--erase", code=2).err
+    command("audit", "patient", "P1", "--erase", "--only=liver")
+
+    assert [store.cohort(job).members[0].label for job in ("uid-liver", "uid-brain")] == ["", member.label]
