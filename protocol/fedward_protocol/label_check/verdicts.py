@@ -30,7 +30,8 @@ _LEARNT = 0.5
 """A model that agrees less with a site's labels is no measure of them."""
 _LEAST_SHORTFALL = 0.25
 """The agreement of hospitals with sound labels differs by less."""
-_LEAST_SIZE_RATIO = 1.25
+_LEAST_SIZE_RATIO = 4 / 3
+"""Sites with the same style of drawing but other diagnoses were measured to differ by a quarter."""
 _STANDARD_ERRORS = 3.0
 """A difference counts from here on. That is strict, because many sites and labels are compared."""
 

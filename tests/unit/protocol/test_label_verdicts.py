@@ -30,6 +30,7 @@ def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
         ([site(), site(), site(size=0.67)], [SOUND, SOUND, "MasksNarrower"]),
         ([site(size=0.7), site(size=0.7), site(size=1.05)], [SOUND, SOUND, "MasksWider"]),
         ([site(size=1.5), site(size=1.5)], [SOUND, SOUND]),
+        ([site(size=0.82), site(size=1.04), site(size=1.46)], [SOUND, SOUND, "MasksWider"]),
         ([site(), site(size=1.5, error=0.2)], [SOUND, SOUND]),
         ([site(), site(0.3)], [SOUND, "DisagreementUnexplained"]),
         ([site(), site(0.5, confident=0.85)], [SOUND, "ModelPoorAtSite"]),
