@@ -31,6 +31,7 @@ from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.state import is_empty_folder
 from fedward_imaging.io.formats import PICTURES, ending_of, without_ending
 from fedward_imaging.io.reading import read_file
+from fedward_protocol.datasets.consent_columns import TABLES, dissent_in_file
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.reasons import RefusedError
@@ -188,7 +189,8 @@ class _Import:
             self._report.problems.add(str(self._export.root), "folders cannot be opened; correct their permissions")
         for path in self._export.files:
             relative = path.relative_to(self._export.root)
-            if may_be_opt_out_list(relative):
+            denies_consent = path.suffix.lower() in TABLES and dissent_in_file(path) is not None
+            if may_be_opt_out_list(relative) or denies_consent:
                 (self._out / relative).parent.mkdir(parents=True, exist_ok=True)
                 shutil.copyfile(path, self._out / relative)
                 self._report.notes.add(str(relative), "opt-outs are copied; from now on, keep them in the data set")

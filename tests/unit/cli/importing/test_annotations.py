@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from fedward_cli.main import app
 from fedward_imaging.datasets.dataset import find_cases
 from fedward_imaging.survey import survey
+from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
 
 pytestmark = pytest.mark.filterwarnings("ignore:__array__ implementation:DeprecationWarning")
 
@@ -171,6 +172,14 @@ def test_labelme_may_hold_its_picture_a_mask_and_a_hole(tmp_path):
     labelme(tmp_path / "in", [cell, hole], imageData=as_png(picture), imagePath="c3.png")
     np.testing.assert_equal(imported(tmp_path), {"cell": block(*CELL) & ~block(*NUCLEUS)})
     assert np.array_equal(Image.open(tmp_path / "out/images/a1.png"), picture)
+
+
+def test_a_table_that_denies_consent_goes_with_the_pictures(tmp_path):
+    coco(tmp_path / "in", {"cell": POLYGON}, NAMES, "instances.json")
+    (tmp_path / "in/patients.csv").write_text("case,consent\na1,yes\nb2,no\n")
+    data("import", tmp_path / "in", tmp_path / "out")
+    with pytest.raises(UnreadableOptOutsError):
+        survey(tmp_path / "out")
 
 
 def test_the_split_and_the_opt_outs_of_an_export_are_kept(tmp_path):
