@@ -21,15 +21,17 @@ def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) 
     def is_enough(patients: int, out_of: int = 0) -> bool:
         return not is_small_group(max(patients, 1), allowance.min_cases, others=out_of - patients)
 
-    def rounded(estimate: Estimate | None, out_of: int = 0) -> Estimate | None:
+    def rounded(estimate: Estimate | None, out_of: int = 0, digits: int = _DIGITS) -> Estimate | None:
         if estimate is None or not is_enough(estimate.patients, out_of):
             return None
-        return Estimate(round(estimate.mean, _DIGITS), round(estimate.error, _DIGITS))
+        return Estimate(round(estimate.mean, digits), round(estimate.error, _DIGITS))
 
     if given.agreement is None or not is_enough(given.agreement.patients):
         return None
     labels = label_names(plan)
     sizes = {label: rounded(given.sizes.get(label)) for label in labels}
+    # One decimal, because the mean of all labels minus these would describe a withheld one.
+    by_label = {label: rounded(given.by_label.get(label), digits=1) for label in labels}
     has_cause = is_enough(given.cause_patients)
     if given.cause is not None and not has_cause and has_learnt(given):
         return None  # without the cause, the hub would state that no fault was found
@@ -41,6 +43,7 @@ def released_evidence(given: Evidence | None, allowance: Allowance, plan: Plan) 
         cause=given.cause if has_cause else None,
         swapped=tuple(label for label in given.swapped if has_cause and label in labels),
         is_of_classes=plan.data.has_classes,
+        by_label={label: each for label, each in by_label.items() if each is not None},
     )
 
 
@@ -55,6 +58,7 @@ def evidence_facts(evidence: Evidence) -> JsonValue:
         "agreement": pair(evidence.agreement),
         "confident_agreement": pair(evidence.confident_agreement),
         "sizes": {label: pair(each) for label, each in evidence.sizes.items()},
+        "by_label": {label: pair(each) for label, each in evidence.by_label.items()},
         "cause": evidence.cause.value if evidence.cause else None,
         "swapped": list(evidence.swapped),
     }

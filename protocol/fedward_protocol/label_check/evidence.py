@@ -57,6 +57,7 @@ class Evidence:
         cause_patients: their number, which goes only as far as the site's gateway.
         swapped: the two labels of `Cause.SWAPPED`.
         is_of_classes: whether the labels are classes, and not masks.
+        by_label: the agreement of each label of the masks, if they have several.
     """
 
     is_complete: bool = False
@@ -67,29 +68,30 @@ class Evidence:
     cause_patients: int = 0
     swapped: tuple[str, ...] = ()
     is_of_classes: bool = False
+    by_label: Mapping[str, Estimate] = field(default_factory=dict)
 
     @classmethod
     def read(cls, message: pb.LabelCheck) -> Evidence:
         """Read a message without its impossible numbers, and without a cause that only a later release has."""
-        named = sorted(message.sizes.items())[:MOST_REGIONS]
-        sizes = {label: _estimate(each, MOST_LOG_RATIO) for label, each in named}
         cause = next((each for each in Cause if each == message.cause), None)
         has_confident = message.HasField("confident_agreement")
         return cls(
             is_complete=message.is_complete,
             agreement=_estimate(message.agreement) if message.HasField("agreement") else None,
             confident_agreement=_estimate(message.confident_agreement) if has_confident else None,
-            sizes={label: each for label, each in sizes.items() if each is not None and _is_name(label)},
+            sizes=_estimates(message.sizes, MOST_LOG_RATIO),
             cause=cause,
             cause_patients=message.cause_patients,
             swapped=tuple(filter(_is_name, message.swapped[:2])) if cause is Cause.SWAPPED else (),
             is_of_classes=message.is_of_classes,
+            by_label=_estimates(message.by_label),
         )
 
     def message(self) -> pb.LabelCheck:
         """Return the form on the wire."""
         sizes = {label: pb.LabelCheck.Estimate(**asdict(each)) for label, each in self.sizes.items()}
-        return pb.LabelCheck(**asdict(self) | {"sizes": sizes})
+        by_label = {label: pb.LabelCheck.Estimate(**asdict(each)) for label, each in self.by_label.items()}
+        return pb.LabelCheck(**asdict(self) | {"sizes": sizes, "by_label": by_label})
 
 
 def label_names(plan: Plan) -> tuple[str, ...]:
@@ -104,6 +106,11 @@ def label_names(plan: Plan) -> tuple[str, ...]:
 
 def _is_name(label: str) -> bool:
     return label.isprintable() and len(label) <= _LONGEST_NAME
+
+
+def _estimates(messages: Mapping[str, pb.LabelCheck.Estimate], limit: float = 1.0) -> dict[str, Estimate]:
+    labels = sorted(filter(_is_name, messages))[:MOST_REGIONS]
+    return {label: each for label in labels if (each := _estimate(messages[label], limit))}
 
 
 def _estimate(message: pb.LabelCheck.Estimate, limit: float = 1.0) -> Estimate | None:

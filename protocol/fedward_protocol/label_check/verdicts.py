@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Container, Mapping, Sequence
+from dataclasses import dataclass, replace
 from statistics import median
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
@@ -30,6 +30,7 @@ _LEARNT = 0.5
 """A model that agrees less with a site's labels is no measure of them."""
 _LEAST_SHORTFALL = 0.25
 """The agreement of hospitals with sound labels differs by less."""
+_LEAST_SHORTFALL_OF_ONE_LABEL = 0.5
 _LEAST_SIZE_RATIO = 4 / 3
 """Sites with the same style of drawing but other diagnoses were measured to differ by a quarter."""
 _STANDARD_ERRORS = 3.0
@@ -37,6 +38,7 @@ _STANDARD_ERRORS = 3.0
 
 _EXPORT = "Ask the hospital to lay some masks over their scans (fedward data check --html), and to check their export."
 _LOOK = "Ask the hospital to look at its most doubtful cases (labels.html)."
+_EITHER = "Fedward cannot tell whether the labels are wrong or the model is poor on these scans."
 _FAULTS = {
     Cause.MIRRORED: "the masks fit the model much better when they are mirrored",
     Cause.TRANSPOSED: "the masks fit the model much better when they are transposed or turned by 90°",
@@ -73,6 +75,10 @@ def judge(
     for site, own in evidence.items():
         # A sample is compared with an earlier and weaker model than all cases are.
         peers = {name: each for name, each in sound.items() if name != site and each.is_complete == own.is_complete}
+        if plan.is_external(site):
+            # It has checked a later model than its peers, so its masks must also differ from that model's outlines.
+            sizes = {label: each for label, each in own.sizes.items() if abs(each.mean) >= math.log(_LEAST_SIZE_RATIO)}
+            peers = {name: _with_sizes_of(each, sizes) for name, each in peers.items()}
         before = earlier.get(site) if earlier else None
         is_out_of_step = not peers and any(name != site for name in sound)
         if is_out_of_step and own.cause is None and before and before.code in _FROM_COMPARISON:
@@ -107,6 +113,10 @@ def has_learnt(evidence: Evidence) -> bool:
     return agreement is not None and agreement.mean >= max(_LEARNT, 2 * agreement.error)
 
 
+def _with_sizes_of(evidence: Evidence, labels: Container[str]) -> Evidence:
+    return replace(evidence, sizes={label: each for label, each in evidence.sizes.items() if label in labels})
+
+
 def _is_reference(evidence: Evidence) -> bool:
     return evidence.cause is None and has_learnt(evidence)
 
@@ -127,13 +137,25 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
             cause = "where it is confident it agrees with the labels, so the scans are the likelier cause"
             question = "Ask the hospital how its scanners and patients differ, and to look at labels.html."
             return Verdict(MODEL_POOR, f"The model is poor here ({compared}): {cause}. {question}")
-        doubt = "Fedward cannot tell whether the labels are wrong or the model is poor on these scans."
-        return Verdict(UNEXPLAINED, f"Labels and model disagree ({compared}). {doubt} {_LOOK}")
+        return Verdict(UNEXPLAINED, f"Labels and model disagree ({compared}). {_EITHER} {_LOOK}")
+    if verdict := _poor_label(own, peers):
+        return verdict
     if not has_learnt(own):
         doubt = f"Either it has learnt too little, or many labels are wrong; Fedward cannot tell which. {_LOOK}"
         return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}")
     limit = "Single labels may still be wrong." if peers else NOT_COMPARED
     return Verdict(NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}")
+
+
+def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
+    """Return a verdict if one label agrees far less than at most other sites, which a mean of many labels hides."""
+    for label, here in sorted(own.by_label.items(), key=lambda item: item[1].mean):
+        others = [each.by_label[label] for each in peers.values() if label in each.by_label]
+        if _is_most([_exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
+            compared = f"Dice {here.mean:.1f}, against {median(each.mean for each in others):.1f} at other sites"
+            question = "Ask the hospital whether it draws this label, and to look at labels.html."
+            return Verdict(UNEXPLAINED, f"Labels and model disagree on {label} ({compared}). {_EITHER} {question}")
+    return None
 
 
 def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:

@@ -313,6 +313,27 @@ class LabelCheck(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class ByLabelEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___LabelCheck.Estimate: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___LabelCheck.Estimate | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     IS_COMPLETE_FIELD_NUMBER: _builtins.int
     AGREEMENT_FIELD_NUMBER: _builtins.int
     CONFIDENT_AGREEMENT_FIELD_NUMBER: _builtins.int
@@ -321,6 +342,7 @@ class LabelCheck(_message.Message):
     CAUSE_PATIENTS_FIELD_NUMBER: _builtins.int
     SWAPPED_FIELD_NUMBER: _builtins.int
     IS_OF_CLASSES_FIELD_NUMBER: _builtins.int
+    BY_LABEL_FIELD_NUMBER: _builtins.int
     is_complete: _builtins.bool
     cause: _builtins.str
     cause_patients: _builtins.int
@@ -334,6 +356,8 @@ class LabelCheck(_message.Message):
     def sizes(self) -> _containers.MessageMap[_builtins.str, Global___LabelCheck.Estimate]: ...
     @_builtins.property
     def swapped(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def by_label(self) -> _containers.MessageMap[_builtins.str, Global___LabelCheck.Estimate]: ...
     def __init__(
         self,
         *,
@@ -345,10 +369,11 @@ class LabelCheck(_message.Message):
         cause_patients: _builtins.int = ...,
         swapped: _abc.Iterable[_builtins.str] | None = ...,
         is_of_classes: _builtins.bool = ...,
+        by_label: _abc.Mapping[_builtins.str, Global___LabelCheck.Estimate] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["agreement", b"agreement", "confident_agreement", b"confident_agreement"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agreement", b"agreement", "cause", b"cause", "cause_patients", b"cause_patients", "confident_agreement", b"confident_agreement", "is_complete", b"is_complete", "is_of_classes", b"is_of_classes", "sizes", b"sizes", "swapped", b"swapped"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agreement", b"agreement", "by_label", b"by_label", "cause", b"cause", "cause_patients", b"cause_patients", "confident_agreement", b"confident_agreement", "is_complete", b"is_complete", "is_of_classes", b"is_of_classes", "sizes", b"sizes", "swapped", b"swapped"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -37,12 +37,20 @@ def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
         ([site(0.3), site(0.1)], ["ModelTooWeak", "ModelTooWeak"]),
         ([site(is_complete=True), site(0.3)], [SOUND, "ModelTooWeak"]),
         ([site(0.6, error=0.4)], ["ModelTooWeak"]),
+        ([site(by_label={"et": Estimate(dice, 0.02)}) for dice in (0.8, 0.1)], [SOUND, "DisagreementUnexplained"]),
         ([Evidence()], ["LabelsNotReported"]),
     ],
 )
 def test_each_site_gets_the_verdict_that_the_evidence_supports(sites, codes):
     verdicts = judge(dict(zip("abc", sites, strict=False)), make_plan())
     assert [each.code for each in verdicts.values()] == codes
+
+
+@pytest.mark.parametrize(("size", "code"), [(1.15, SOUND), (1.5, "MasksWider")])
+def test_an_external_site_is_not_accused_because_a_later_model_draws_narrower(size, code):
+    plan = make_plan()
+    plan = plan.model_copy(update={"evaluation": plan.evaluation.model_copy(update={"external_sites": ("c",)})})
+    assert judge({"a": site(size=0.8), "b": site(size=0.8), "c": site(size=size)}, plan)["c"].code == code
 
 
 def test_impossible_numbers_and_unknown_codes_are_not_read():

@@ -32,12 +32,19 @@ def site_evidence(patients: Sequence[Patient], names: Sequence[str]) -> Evidence
     by_confidence = sorted(patients, key=lambda cases: -fmean(each.confidence[each.present].mean() for each in cases))
     agreements = [fmean(each.dice[each.present].mean() for each in cases) for cases in by_confidence]
     sizes = {name: _size(patients, region) for region, name in enumerate(names)}
+    by_label = {name: _dice(patients, region) for region, name in enumerate(names) if len(names) > 1}
     evidence = Evidence(
         agreement=Estimate.of(agreements),
         confident_agreement=Estimate.of(agreements[: len(agreements) // 3]),
+        by_label={name: each for name, each in by_label.items() if each is not None},
         sizes={region: each for region, each in sizes.items() if each is not None},
     )
     return _with_cause(evidence, [cases for cases in patients if any(each.drawn.any() for each in cases)], names)
+
+
+def _dice(patients: Sequence[Patient], region: int) -> Estimate | None:
+    scores = ([each.dice[region] for each in cases if not math.isnan(each.dice[region])] for cases in patients)
+    return Estimate.of([fmean(own) for own in scores if own])
 
 
 def _size(patients: Sequence[Patient], region: int) -> Estimate | None:

@@ -67,6 +67,7 @@ def test_dice_and_sizes_are_those_of_the_voxels():
     evidence = site_evidence([[found]] * 4, NAMES)
     assert np.exp(evidence.sizes["spleen"].mean) == pytest.approx((drawn == 2).sum() / (predicted == 2).sum())
     assert evidence.cause is None
+    assert evidence.by_label["spleen"].mean == pytest.approx(found.dice[1])
 
 
 def test_ignored_slices_undrawn_regions_and_healthy_patients_raise_no_doubt():

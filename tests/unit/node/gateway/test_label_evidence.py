@@ -16,6 +16,7 @@ GIVEN = Evidence(
     sizes={"wt": Estimate(0.2049, 0.01, 9), "tc": Estimate(0.3, 0.01, 4), "Ada": Estimate(0.3, 0.01, 9)},
     cause=Cause.MIRRORED,
     cause_patients=6,
+    by_label={"wt": Estimate(0.74, 0.01, 12), "et": Estimate(0.2, 0.01, 4)},
 )
 
 
@@ -25,7 +26,12 @@ async def released(site, given=GIVEN, **policy):
 
 
 async def test_only_rounded_means_of_enough_patients_leave_and_the_log_has_them(site):
-    expected = Evidence(agreement=Estimate(0.41, 0.03), sizes={"wt": Estimate(0.2, 0.01)}, cause=Cause.MIRRORED)
+    expected = Evidence(
+        agreement=Estimate(0.41, 0.03),
+        sizes={"wt": Estimate(0.2, 0.01)},
+        cause=Cause.MIRRORED,
+        by_label={"wt": Estimate(0.7, 0.01)},
+    )
     assert await released(site, min_cases=5) == expected
     logged = site.audit.of("evaluation")[0]["label_check"]
     assert (logged["agreement"], logged["sizes"], logged["cause"]) == (
