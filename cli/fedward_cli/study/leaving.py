@@ -63,8 +63,10 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         protection = _groups(allowance.min_cases, "patients")
         yield Leaving(_SHARED[account.share], "daily, also without a job", protection)
     held_out = "" if allowance.noise else ", validation"
-    facts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
-    yield Leaving(f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, facts)
+    counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
+    yield Leaving(
+        f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", groups, counts
+    )
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
     yield Leaving(
         f"Progress, timing, error codes, your filters and spent ε{exported}",

@@ -98,5 +98,6 @@ def _sections(
     for axis in axes:
         counts = differs.sum(axis=tuple(other for other in range(3) if other != axis))
         position = int(counts.argmax()) if counts.any() else len(counts) // 2
-        sections.append(Section(axis, position, label, (drawn.take(position, axis), predicted.take(position, axis))))
+        masks = tuple(np.asarray(each.take(position, axis)) for each in (drawn, predicted))
+        sections.append(Section(axis, position, label, masks))
     return sections
