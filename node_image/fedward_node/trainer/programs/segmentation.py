@@ -55,7 +55,7 @@ __all__ = [
 ]
 
 _SAMPLE_OF_PICTURES = 100
-_SAMPLE_OF_VOLUMES = 20
+_SAMPLE_OF_VOLUMES = 12
 """The cases in the early check of labels."""
 
 

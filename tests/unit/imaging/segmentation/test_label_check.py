@@ -4,10 +4,13 @@ import numpy as np
 import pytest
 from scipy import ndimage
 from sklearn.metrics import f1_score
+from tests.unit.imaging.segmentation.factories import a_plan, constant_network, write_dataset
+from tests.unit.node.trainer.brats_folders import save
 
-from fedward_imaging.segmentation.cases import UNKNOWN
+from fedward_imaging.segmentation.cases import UNKNOWN, load_cases
 from fedward_imaging.segmentation.inference import Segmentation
 from fedward_imaging.segmentation.label_check.comparison import compare
+from fedward_imaging.segmentation.label_check.masks import check_masks
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 
@@ -87,3 +90,18 @@ def test_a_model_that_only_knows_the_usual_place_accuses_no_site():
             site_evidence([[compared(anatomy(first + n), anatomy(99 + first + n))] for n in range(6)], NAMES).cause
             is None
         )
+
+
+def test_a_body_with_much_air_around_it_is_compared_in_its_right_place(tmp_path):
+    labels = np.zeros((48, 40, 36), np.uint8)
+    labels[30:40, 3:9, 20:30] = 1
+    folder = write_dataset(tmp_path, labels, names=("liver",))
+    for number in range(3):
+        save(folder / f"imagesTr/case{number}_0000.nii.gz", np.where(labels, 50.0 + number, -1000.0))
+    plan = a_plan(labels=("liver",))
+    threshold = constant_network(-5)
+    threshold.weight.data.fill_(5)
+
+    doubts, _ = check_masks(threshold, plan, load_cases([folder], plan, 1).listed)
+
+    assert [each.value for each in doubts] == [0, 0, 0]
