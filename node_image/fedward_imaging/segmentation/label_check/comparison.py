@@ -111,8 +111,8 @@ def compare(
 
 
 def slicing_axis(spacing: Sequence[float]) -> int:
-    """Return the axis along which a volume was probably sliced: the coarsest, and of equal ones the last."""
-    return max(reversed(range(3)), key=lambda axis: round(spacing[axis], 2))
+    """Return the axis along which a volume was probably sliced: its spacing stands out, or else it is the last."""
+    return max(reversed(range(3)), key=lambda axis: round(abs(spacing[axis] - sorted(spacing)[1]), 2))
 
 
 class _Overlaps:

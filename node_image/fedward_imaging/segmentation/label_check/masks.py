@@ -115,13 +115,13 @@ def _without_mirroring(network: torch.nn.Module) -> Iterator[None]:
 def _sections(
     drawn: NDArray[np.bool_], predicted: NDArray[np.bool_], label: str, spacing: Sequence[float]
 ) -> list[Section]:
-    """Return the slice in which two masks differ most, and of a volume also the worst one across the slices."""
+    """Return the slice with most of the drawn mask, and the one across it in which the two masks differ most."""
     first = slicing_axis(spacing)
     axes = (2,) if drawn.shape[2] == 1 else (first, 1 if first == 2 else 2)
     differs = drawn != predicted
     sections = []
-    for axis in axes:
-        counts = differs.sum(axis=tuple(other for other in range(3) if other != axis))
+    for axis, wanted in zip(axes, (drawn if drawn.any() else differs, differs), strict=False):
+        counts = wanted.sum(axis=tuple(other for other in range(3) if other != axis))
         position = int(counts.argmax()) if counts.any() else len(counts) // 2
         masks = tuple(np.asarray(each.take(position, axis)) for each in (drawn, predicted))
         sections.append(Section(axis, position, label, masks))
