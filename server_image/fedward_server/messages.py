@@ -6,7 +6,6 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import cast
 
-from fedward_protocol.label_check.verdicts import not_reported
 from fedward_protocol.pki import Identity
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError
@@ -318,10 +317,7 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         status.validation_cases = site.cases.validation
         status.skipped_cases = site.cases.skipped
         status.set_aside_cases = site.cases.set_aside
-    verdict = state.label_verdicts.get(name)
-    if verdict is None and state.phase is Phase.COMPLETED and state.plan.model.is_built_in:
-        verdict = not_reported(state.plan)
-    if verdict is not None:
+    if verdict := state.label_verdicts.get(name):
         status.label_check.CopyFrom(pb.LabelVerdict(reason=verdict.code, message=verdict.message))
     if connection.progress is not None:
         status.progress.CopyFrom(connection.progress)

@@ -37,6 +37,7 @@ from fedward_cli.records.subgroups import missing_subgroups, subgroup_scores
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_protocol.classifier import has_exact_head
 from fedward_protocol.files import digest_file, replacing
+from fedward_protocol.label_check.verdicts import not_reported
 from fedward_protocol.plan import Plan
 from fedward_protocol.plan.evaluation import ACCURACY
 from fedward_protocol.privacy import shared_noise
@@ -191,7 +192,6 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     took_part = any(record.round == last for record in records) or any(site == name for site, _ in history.tests)
     has_finished = history.status.state == "Completed" and took_part
     measured = [record.metrics for record in records if record.evaluated_round == model_round and record.metrics]
-    verdict = status.label_check
     return SiteResult(
         name=name,
         state="Finished" if has_finished else status.state,
@@ -200,7 +200,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         validation_cases=status.validation_cases,
         skipped_cases=status.skipped_cases,
         set_aside_cases=status.set_aside_cases,
-        label_check=Problem(reason=verdict.reason, detail=verdict.message) if verdict.reason else None,
+        label_check=_label_check(status.label_check, plan, ending),
         rounds=sum(name in closed.sites for closed in history.closed.values()),
         metrics=measured[-1] if measured else {},
         nbytes_up=sum(record.nbytes_up for record in records),
@@ -213,6 +213,15 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         patient_loss=losses.of_patients(plan, status.training_cases if ending.state != "Running" else 0, image),
         update_loss=losses.of_updates(releases),
     )
+
+
+def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> Problem | None:
+    if reported.reason:
+        return Problem(reason=reported.reason, detail=reported.message)
+    if ending.state == "Completed" and plan.model.is_built_in:
+        verdict = not_reported(plan)
+        return Problem(reason=verdict.code, detail=verdict.message)
+    return None
 
 
 def deliver(folder: Folder, plan: Plan, status: pb.JobStatus, fetched: Path | None = None) -> int:
