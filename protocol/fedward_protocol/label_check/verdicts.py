@@ -84,7 +84,7 @@ def judge(
         if is_out_of_step and own.cause is None and before and before.code in _FROM_COMPARISON:
             verdicts[site] = before
         else:
-            verdicts[site] = _verdict(own, peers, plan)
+            verdicts[site] = _with_earlier_cause(_verdict(own, peers, plan), before)
     return verdicts
 
 
@@ -113,6 +113,12 @@ def has_learnt(evidence: Evidence) -> bool:
     return agreement is not None and agreement.mean >= max(_LEARNT, 2 * agreement.error)
 
 
+def _with_earlier_cause(verdict: Verdict, before: Verdict | None) -> Verdict:
+    """Keep a cause while the disagreement lasts. A model that has learnt from the fault shows it less clearly."""
+    is_unexplained = verdict.code in (UNEXPLAINED, MODEL_POOR, MODEL_TOO_WEAK)
+    return before if is_unexplained and before is not None and before.code in tuple(Cause) else verdict
+
+
 def _with_sizes_of(evidence: Evidence, labels: Container[str]) -> Evidence:
     return replace(evidence, sizes={label: each for label, each in evidence.sizes.items() if label in labels})
 
@@ -126,7 +132,7 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
         return Verdict(own.cause.value, f"{describe_cause(own)} {_QUESTIONS.get(own.cause, _EXPORT)}")
     if own.agreement is None:
         return not_reported(plan)
-    if verdict := _other_size(own, peers):
+    if has_learnt(own) and (verdict := _other_size(own, peers)):
         return verdict
     shown = _show(own.agreement.mean, own)
     others = [each.agreement for each in peers.values() if each.agreement]

@@ -53,6 +53,12 @@ def test_an_external_site_is_not_accused_because_a_later_model_draws_narrower(si
     assert judge({"a": site(size=0.8), "b": site(size=0.8), "c": site(size=size)}, plan)["c"].code == code
 
 
+@pytest.mark.parametrize(("later", "code"), [(site(0.33, size=0.7), "MasksMirrored"), (site(), SOUND)])
+def test_an_early_cause_stays_while_the_site_disagrees(later, code):
+    early = judge({"a": site(), "b": site(0.3, cause=Cause.MIRRORED)}, make_plan())
+    assert judge({"a": site(), "b": later}, make_plan(), early)["b"].code == code
+
+
 def test_impossible_numbers_and_unknown_codes_are_not_read():
     sizes = {"wt": {"mean": 1e300}, "\x1b[2J": {"mean": 0.1}}
     message = pb.LabelCheck(agreement={"mean": math.nan}, sizes=sizes, cause="Ada Lovelace", swapped=["wt", "tc"])
