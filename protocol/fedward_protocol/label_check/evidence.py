@@ -41,7 +41,10 @@ class Estimate:
         """Return the mean of one value for each patient, or None if there are too few."""
         if len(values) < FEWEST_PATIENTS:
             return None
-        return cls(fmean(values), stdev(values) / math.sqrt(len(values)), len(values))
+        # The spread of few patients is itself uncertain. This series approximates Student's t at three deviations.
+        freedom = len(values) - 1
+        widening = 1 + 2.5 / freedom + 5.75 / freedom**2
+        return cls(fmean(values), min(widening * stdev(values) / math.sqrt(len(values)), 1.0), len(values))
 
 
 @dataclass(frozen=True, slots=True)

@@ -128,6 +128,10 @@ def _is_reference(evidence: Evidence) -> bool:
 
 
 def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdict:
+    if own.cause is Cause.SWAPPED and not (peers or own.is_of_classes or plan.model.initial):
+        # A model that fits no site may itself confuse two labels, as it does early in its training.
+        doubt = "Either the model confuses them or they are swapped; Fedward cannot tell which."
+        return Verdict(MODEL_TOO_WEAK, f"Two labels fit the model better when they change places. {doubt} {_LOOK}")
     if own.cause is not None:
         return Verdict(own.cause.value, f"{describe_cause(own)} {_QUESTIONS.get(own.cause, _EXPORT)}")
     if own.agreement is None:

@@ -3,6 +3,7 @@
 import math
 
 import pytest
+from scipy import stats
 from tests.unit.node.factories import make_plan
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
@@ -38,6 +39,8 @@ def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
         ([site(is_complete=True), site(0.3)], [SOUND, "ModelTooWeak"]),
         ([site(0.6, error=0.4)], ["ModelTooWeak"]),
         ([site(by_label={"et": Estimate(dice, 0.02)}) for dice in (0.8, 0.1)], [SOUND, "DisagreementUnexplained"]),
+        ([site(0.4, cause=Cause.SWAPPED)] * 2, ["ModelTooWeak"] * 2),
+        ([site(), site(0.4, cause=Cause.SWAPPED)], [SOUND, "LabelsSwapped"]),
         ([Evidence()], ["LabelsNotReported"]),
     ],
 )
@@ -57,6 +60,13 @@ def test_an_external_site_is_not_accused_because_a_later_model_draws_narrower(si
 def test_an_early_cause_stays_while_the_site_disagrees(later, code):
     early = judge({"a": site(), "b": site(0.3, cause=Cause.MIRRORED)}, make_plan())
     assert judge({"a": site(), "b": later}, make_plan(), early)["b"].code == code
+
+
+@pytest.mark.parametrize("patients", [5, 12, 100])
+def test_three_errors_are_as_unlikely_with_few_patients_as_with_many(patients):
+    values = [number / patients for number in range(patients)]
+    expected = stats.t.ppf(stats.norm.cdf(3), patients - 1) * stats.sem(values)
+    assert 3 * Estimate.of(values).error == pytest.approx(expected, rel=0.11)
 
 
 def test_impossible_numbers_and_unknown_codes_are_not_read():

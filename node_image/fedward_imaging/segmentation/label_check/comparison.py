@@ -152,9 +152,13 @@ class _Overlaps:
     def swaps(self) -> Iterator[tuple[Repair, Floats, NDArray[np.bool_]]]:
         """Let each part change places with the one that the model takes it for; yield the Dice and what has changed."""
         table = self.table(None)
+        taken_for = {}
         for part in self._points:
             distances = np.abs(self._inside[self._labelled] - table[part] / self._sizes[part]).sum(axis=1)
-            other = self._labelled[int(distances.argmin())]
+            taken_for[part] = self._labelled[int(distances.argmin())]
+        for part, other in taken_for.items():
+            if taken_for.get(other, part) != part:
+                continue  # a model that gives both the same label has not learnt to tell them apart
             regions = tuple(sorted({self._narrowest_region(part), self._narrowest_region(other)}))
             if len(regions) == 2:
                 inside = self._inside.copy()

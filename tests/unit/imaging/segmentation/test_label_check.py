@@ -84,6 +84,11 @@ def test_ignored_slices_undrawn_regions_and_healthy_patients_raise_no_doubt():
         assert (doubt_of(found), note_of(found, NAMES, is_flat=False)) == (0, "")
 
 
+def test_a_model_that_gives_everything_one_label_suggests_no_swap():
+    found = compared(anatomy(0), 2 * (anatomy(0) > 0), NESTED)
+    assert "LabelsSwapped" not in {repair.cause for repair in found.trials}
+
+
 def test_a_model_that_only_knows_the_usual_place_accuses_no_site():
     for first in range(0, 60, 6):
         assert (
