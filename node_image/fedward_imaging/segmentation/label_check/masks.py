@@ -92,7 +92,8 @@ def _around_body(image: torch.Tensor, origin: Origin, patch: Sequence[int]) -> t
         size = min(max(side.stop - side.start, least), length)
         start = min(max((side.start + side.stop - size) // 2, 0), length - size)
         box.append(slice(start, start + size))
-    in_scan = intersection(source_box(tuple(box), np.linalg.inv(origin.to_prepared), origin.shape), origin.box)
+    to_scan = np.asarray(np.linalg.inv(origin.to_prepared), np.float64)
+    in_scan = intersection(source_box(tuple(box), to_scan, origin.shape), origin.box)
     if in_scan is None or image[:, *box].shape == image.shape:
         return image, origin
     to_cut = origin.to_prepared.copy()
