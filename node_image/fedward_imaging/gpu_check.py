@@ -5,29 +5,50 @@ from __future__ import annotations
 import json
 import sys
 import warnings
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import torch
 
-from fedward_imaging.training.device import half_precision
+from fedward_imaging.training.device import free_gpu_memory, half_precision
 
 
 def examine() -> dict[str, Any]:
     """Return the versions of torch and CUDA, the GPUs, and the `problem` that keeps them from training, if any."""
     gpus: list[dict[str, Any]] = []
-    problem = None
+
+    def check_all() -> None:
+        for device in _devices():
+            gpus.append(_describe(device))
+            convolve(device)
+
+    problem = _failure_of(check_all)
+    return {"torch": torch.__version__, "cuda": torch.version.cuda, "gpus": gpus, "problem": problem}
+
+
+def problem_of(device: torch.device) -> str | None:
+    """Return why a device fails the check, or None if it passes."""
+    return _failure_of(lambda: convolve(device))
+
+
+def usable_memory() -> list[int]:
+    """Return the free bytes of each CUDA device. One that fails the check has 0."""
+    count = torch.cuda.device_count() if torch.cuda.is_available() else 0
+    devices = [torch.device("cuda", index) for index in range(count)]
+    return [0 if problem_of(device) else free_gpu_memory(device) for device in devices]
+
+
+def _failure_of(check: Callable[[], None]) -> str | None:
     # torch reports an old driver or an unsupported card only in a warning.
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         try:
-            for device in _devices():
-                gpus.append(_describe(device))
-                convolve(device)
+            check()
         except Exception as error:  # noqa: BLE001 - drivers raise anything
             causes = [str(error).strip().partition("\n")[0], *(str(each.message) for each in caught)]
-            problem = " ".join("; ".join(causes).split()) or type(error).__name__
-    return {"torch": torch.__version__, "cuda": torch.version.cuda, "gpus": gpus, "problem": problem}
+            return " ".join("; ".join(causes).split()) or type(error).__name__
+    return None
 
 
 def convolve(device: torch.device) -> None:

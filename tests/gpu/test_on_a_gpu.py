@@ -96,3 +96,38 @@ def test_a_federation_trains_after_the_check(source, device, tmp_path):
     python("-m", "fedward_cli.main", "run", EXAMPLES / source, "--rounds=1", *options, FEDWARD_GPUS=str(gpus))
     assert read_result(tmp_path / "out").state == "Completed"
     assert any("the GPUs work" in log.read_text() for log in (tmp_path / "out/logs").iterdir()) == bool(gpus)
+
+
+def test_float32_keeps_its_digits(device):
+    import torch
+    from torch.nn.functional import conv2d
+
+    from fedward_imaging.training.device import prepare_device
+
+    prepare_device()
+    pictures, kernel = torch.randn(8, 64, 32, 32), torch.randn(64, 64, 3, 3)
+    expected = conv2d(pictures.double(), kernel.double())
+    found = conv2d(pictures.to(device), kernel.to(device)).cpu()
+    assert (found - expected).norm() / expected.norm() < 5e-5  # TF32 rounds each factor by up to 5e-4
+
+
+def test_a_local_run_counts_only_the_free_memory(cuda):
+    import torch
+
+    held = torch.empty(2**30, dtype=torch.uint8, device="cuda")
+    free = int(python("-c", "from fedward_cli.jobs.machine import gpus; print(gpus()[0].nbytes)"))
+    assert 0 < free < cuda.get_device_properties(0).total_memory - held.nbytes
+
+
+def test_predict_changes_to_the_cpu_when_the_card_is_full(cuda, tmp_path):
+    data = models.organ_dataset(tmp_path / "data")
+    plan = models.organ_plan(values=models.VALUES, patch=[256, 256, 256])
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    share = 2**26 / cuda.get_device_properties(0).total_memory  # enough for the check, but not for a window
+    code = f"import sys, torch; sys.stderr = sys.stdout; torch.cuda.set_per_process_memory_fraction({share})"
+    code += "; from fedward_cli.main import main; main()"
+
+    printed = python("-c", code, "predict", run, data / "imagesTr", "--out", tmp_path / "out")
+
+    assert printed.count("too little free memory") == 1
+    assert "wrote 2 of 2" in printed

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
@@ -21,6 +20,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
+from fedward_imaging.training.pretrained import UnreachableError, find_weights
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec
 from fedward_operator.hub.planning import UnresolvableError, configured, given_fields
 from fedward_protocol.datasets.classes import ABSENT, PRESENT, class_name
@@ -70,7 +70,9 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
             causes = (str(each) for each in found.findings if each.warning.sites == (site,))
             raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
     job = _with_findings_as_targets(job, found, say)
-    limited = _within_gpu_memory(job.job, len(found.statistics))
+    nsites = len(job.data_folders())
+    cards = machine.with_room(machine.gpus(), nsites)
+    limited = _within_gpu_memory(job.job, cards, nsites)
     initial = _slice_network_in(job.weights) if job.earlier is None else None
     if initial == MOBILENET_UNET and limited.spec.model.network is None:
         limited = _with_network(limited, initial)
@@ -78,7 +80,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         configured,
         limited,
         found.statistics,
-        has_gpu=bool(machine.gpus()),
+        has_gpu=bool(cards),
         starts_from_resnet=initial == RESNET_UNET,
         earlier=job.earlier,
     )
@@ -88,11 +90,13 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
             is_mobilenet = _is_mobilenet(explicit)
             if is_mobilenet:  # the ResNet's weights may still be there
                 explicit, choices = complete(obstacles=[_NO_MOBILENET_WEIGHTS])
-            if not is_mobilenet or _missing_weights(job.job, explicit, say):
-                say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {missing}")
+            may_download = not isinstance(missing, UnreachableError)
+            cause = missing.detail
+            if not is_mobilenet or _missing_weights(job.job, explicit, say, may_download=may_download):
+                say(f"warning: training starts from random weights, which costs about 0.1 Dice, because {cause}")
                 explicit, choices = complete(has_pretrained=False)
             else:
-                say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {missing}")
+                say(f"warning: training uses a {RESNET_UNET}, which takes over twice as long, because {cause}")
     except UnresolvableError as error:
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
@@ -134,7 +138,9 @@ def _is_mobilenet(job: FederatedJob) -> bool:
     return job.spec.model.network is not None and job.spec.model.network.name == MOBILENET_UNET
 
 
-def _missing_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None]) -> str | None:
+def _missing_weights(
+    given: FederatedJob, explicit: FederatedJob, say: Callable[[str], None], *, may_download: bool = True
+) -> RefusedError | None:
     """Fetch the pretrained weights that the rules chose, and return why they are not available.
 
     Raises:
@@ -145,16 +151,14 @@ def _missing_weights(given: FederatedJob, explicit: FederatedJob, say: Callable[
         return None
     if explicit.spec.model.initial and network.name in SLICE_NETWORKS:  # its encoder is among those weights
         return None
-    from fedward_imaging.training.pretrained import find_weights
-
     weights = PRETRAINED[network.pretrained]
     say(f"looking for the pretrained weights {weights.credit()}")
     try:
-        find_weights(weights)
+        find_weights(weights, may_download=may_download)
     except RefusedError as refused:
         if network.name not in SLICE_NETWORKS:
             raise InputError(refused.detail) from refused
-        return refused.detail
+        return refused
     return None
 
 
@@ -198,12 +202,11 @@ def _completed(job: JobFile, configuration: Configuration, found: SiteData | Non
     return replace(explicit, configuration=configuration, site_data=found)
 
 
-def _within_gpu_memory(job: FederatedJob, nsites: int) -> FederatedJob:
+def _within_gpu_memory(job: FederatedJob, cards: Sequence[machine.Gpu], nsites: int) -> FederatedJob:
     """Lower the default of `model.auto.memory` to a site's share of a card: local sites train at the same time."""
-    cards = machine.gpus()
     if not cards:
         return job
-    share_mib = min(card.nbytes for card in cards) // math.ceil(nsites / len(cards)) // 2**20
+    share_mib = machine.memory_share(cards, nsites) // 2**20
     spec = _fields(job)
     spec["model"]["auto"].setdefault("memory", f"{min(share_mib, _DEFAULT_MEMORY_MIB)}Mi")
     return job.model_copy(update={"spec": FederatedJobSpec.model_validate(spec)})

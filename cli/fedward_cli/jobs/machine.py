@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import functools
 import json
+import math
 import os
 import shutil
 import subprocess
@@ -14,20 +15,23 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from fedward_protocol.plan import Plan
+
 VISIBLE_GPUS = "CUDA_VISIBLE_DEVICES"
 _DRIVERS = ("/dev/nvidiactl", "/dev/dxg", "/dev/kfd")
 """NVIDIA, WSL and AMD. Without any of them, the seconds that torch takes to load are saved."""
 _EXAMINE = """
 import json
-from torch import cuda
-from fedward_imaging.gpu_check import examine
-report = examine()
-cards = range(cuda.device_count() if cuda.is_initialized() else 0)
-print(json.dumps(report | {"sizes": [cuda.get_device_properties(index).total_memory for index in cards]}))
+from fedward_imaging.gpu_check import examine, usable_memory
+print(json.dumps(examine() | {"sizes": usable_memory()}))
 """
 _CUDA_12 = (
     "pip install --force-reinstall 'torch>=2.10,<2.14' torchvision --index-url https://download.pytorch.org/whl/cu126"
 )
+_CONTEXT_NBYTES = 2**29
+"""The allowance for what CUDA itself takes of a card in each process."""
+_SHARE_UNIT_NBYTES = 2**28
+"""A site's share of a card is a multiple of this, so that small changes of the free memory rarely change a plan."""
 _MODELS_A_ROUND = 4
 """The most that the aggregator needs free to accept an update: the update, the next model and two moments."""
 _RECORDS_NBYTES = 2**20
@@ -35,7 +39,7 @@ _RECORDS_NBYTES = 2**20
 
 @dataclass(frozen=True, slots=True)
 class Gpu:
-    """A card: its entry in CUDA_VISIBLE_DEVICES, and its memory."""
+    """A card: its entry in CUDA_VISIBLE_DEVICES, and its free memory."""
 
     name: str
     nbytes: int
@@ -50,7 +54,7 @@ def cores() -> int:
 
 @functools.cache
 def _examine() -> dict[str, Any]:
-    """Return the GPU check's report and the cards' sizes. Another process runs it, so this one holds no GPU memory."""
+    """Return the GPU check's report and the cards' free bytes. Another process runs it, so this one holds none."""
     has_driver = any(Path(driver).exists() for driver in _DRIVERS)
     if not has_driver or os.environ.get(VISIBLE_GPUS) in ("", "-1") or find_spec("torch") is None:
         return {"problem": None, "sizes": []}
@@ -62,13 +66,15 @@ def _examine() -> dict[str, Any]:
     return report
 
 
-def gpu_warning() -> str | None:
-    """Return why torch cannot train on this machine's NVIDIA card, and the remedy; None if it can, or there is none."""
+def gpu_warning(*, has_script: bool = False) -> str | None:
+    """Return why torch cannot train on this machine's card, and the remedy; None if it can, or there is none."""
     report = _examine()
     # WSL and AMD's integrated graphics have a driver's file also without a card to train on.
-    if not report["problem"] or shutil.which("nvidia-smi") is None:
+    if not report["problem"] or not (report["sizes"] or shutil.which("nvidia-smi")):
         return None
-    effect = "training on it will probably fail" if report["sizes"] else "training runs on the CPU"
+    effect = "training runs on the other GPUs" if gpus() else "training runs on the CPU"
+    if has_script and report["sizes"] and not gpus():
+        effect = "a script that trains on it will probably fail"
     return (
         f"PyTorch cannot use the GPU, so {effect}: {report['problem']}. With a driver before 580, or a V100 or older, "
         f"run: {_CUDA_12}. To train on the CPU, set {VISIBLE_GPUS}=-1"
@@ -77,11 +83,45 @@ def gpu_warning() -> str | None:
 
 @functools.cache
 def gpus() -> tuple[Gpu, ...]:
-    """Return the GPUs that torch finds."""
+    """Return the GPUs that have passed the check."""
     sizes = _examine()["sizes"]
     visible = os.environ.get(VISIBLE_GPUS)
     names = visible.split(",") if visible else map(str, range(len(sizes)))
-    return tuple(Gpu(name.strip(), size) for name, size in zip(names, sizes, strict=False))
+    return tuple(Gpu(name.strip(), size) for name, size in zip(names, sizes, strict=False) if size)
+
+
+def memory_share(cards: Sequence[Gpu], nsites: int) -> int:
+    """Return the bytes of a card that each site can use for tensors. Local sites train at the same time."""
+    share = min(card.nbytes for card in cards) // math.ceil(nsites / len(cards)) - _CONTEXT_NBYTES
+    return max(0, share - share % _SHARE_UNIT_NBYTES)
+
+
+def with_room(cards: Sequence[Gpu], nsites: int) -> list[Gpu]:
+    """Leave out the fullest cards until each site has a share. The result is empty if the sites do not fit."""
+    left = list(cards)
+    while left and not memory_share(left, nsites):
+        left.remove(min(left, key=lambda card: card.nbytes))
+    return left
+
+
+def gpu_shortage(plan: Plan) -> str | None:
+    """Return a warning if a plan trains on the CPU because its sites do not fit on the GPUs."""
+    if not gpus() or any(visible_gpus(plan).values()):
+        return None
+    free = max(card.nbytes for card in gpus())
+    return (
+        f"training runs on the CPU, because the {free / 2**30:.1f} GiB that are free on the GPU are too little for "
+        "all sites; end other programs that use it, or run fewer sites"
+    )
+
+
+def visible_gpus(plan: Plan) -> dict[str, str]:
+    """Return CUDA_VISIBLE_DEVICES by site; empty where the variable stays as it is."""
+    if not (gpus() or _examine()["problem"]):
+        return {}
+    if script := plan.model.script:  # it may use a card without PyTorch, and its need for memory is unknown
+        return share_gpus(gpus(), plan.sites, script.processes)
+    return share_gpus(with_room(gpus(), len(plan.sites)), plan.sites) or dict.fromkeys(plan.sites, "")
 
 
 def share_gpus(cards: Sequence[Gpu], sites: Sequence[str], processes: int = 1) -> dict[str, str]:

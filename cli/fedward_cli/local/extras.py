@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import sys
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.machine import cores
+from fedward_cli.jobs.machine import VISIBLE_GPUS, cores, visible_gpus
 from fedward_cli.local.cohorts import cohort_variables
 from fedward_cli.local.processes import TRAINER, Command, Supervisor, environment, forked
 from fedward_cli.records import BASELINES, EXAMPLES, BaselineRun, Baselines, parse, write_record
@@ -25,9 +26,12 @@ def trainer(
     folder: Folder, supervisor: Supervisor, say: Callable[[str], None], forkserver: Path | None = None
 ) -> Train:
     """Return a function that runs the trainer; failures are reported, not raised, as the model is there already."""
+    gpus = itertools.cycle(visible_gpus(folder.read_plan()).values())
 
     async def train(name: str, threads: int, *arguments: str) -> bool:
         variables = environment(threads) | cohort_variables(folder)
+        if (visible := next(gpus, None)) is not None:
+            variables[VISIBLE_GPUS] = visible
         command = Command(name, (*TRAINER, *arguments), folder.log(name), variables)
         if await supervisor.keep(forked(command, forkserver), final=range(256)) == 0:
             return True

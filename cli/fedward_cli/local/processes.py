@@ -85,8 +85,7 @@ class Commands:
     def __init__(self, folder: Folder, attempt: Attempt, addresses: Addresses, forkserver: Path | None = None) -> None:
         self._folder, self._attempt, self._addresses = folder, attempt, addresses
         self._threads = max(1, machine.cores() // len(attempt.plan.training_sites))
-        script = attempt.plan.model.script
-        self._gpus = machine.share_gpus(machine.gpus(), attempt.plan.sites, script.processes if script else 1)
+        self._gpus = machine.visible_gpus(attempt.plan)
         self._modules = preloaded(attempt.plan)
         self.programs_socket = _socket_for(self._modules, forkserver)
         self._services_socket = _socket_for(SERVICES, forkserver and forkserver.with_name("services"))

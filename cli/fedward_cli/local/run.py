@@ -21,9 +21,10 @@ from fedward.preparation import PREPARED, prepared_share
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
+from fedward_cli.jobs.duration import announce_duration
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
-from fedward_cli.jobs.machine import disk_shortage, gpu_warning
+from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
 from fedward_cli.jobs.site_data import opt_out_findings, survey_sites
 from fedward_cli.jobs.subgroups import subgroup_warnings
 from fedward_cli.jobs.traffic import FirstModel, noise_warning
@@ -112,7 +113,7 @@ def run_local(
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()
     try:
-        if warning := gpu_warning():
+        if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")
         job = configure_job(job, view.say, out).check_local()
         job.data_folders()
@@ -127,8 +128,9 @@ def run_local(
             elif not attempt.plan.model.is_built_in:
                 for finding in opt_out_findings(job):
                     view.say(f"warning: {finding}")
-            for warning in job.cautions(attempt.plan):
+            for warning in filter(None, (*job.cautions(attempt.plan), gpu_shortage(attempt.plan))):
                 view.say(f"warning: {warning}")
+            announce_duration(job, attempt.plan, view.say)
             after.enter_context(tracked(folder, job.job.spec.tracking, view.say))
             run = _Run(folder, job, attempt, view, on_metrics, stop or threading.Event())
             return asyncio.run(run.supervised(before, baselines=baselines, report=report))

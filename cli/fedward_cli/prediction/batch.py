@@ -88,7 +88,7 @@ def predict_all(
     for warning in labels.warnings:
         print_line(console, f"warning: {warning}")
     found.show(console)
-    predictor = _load(model, labels)
+    predictor = _load(model, labels, console)
     algorithm = identify(model.weights)
     output.begin()
 
@@ -146,13 +146,14 @@ def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
     return Inputs(cases, dicom.warnings, account, len(dicom.files))
 
 
-def _load(model: TrainedModel, labels: Labels) -> Predictor:
+def _load(model: TrainedModel, labels: Labels, console: Console) -> Predictor:
     # torch takes seconds to import, so the arguments are checked first.
     with without_optional_packages():
         from fedward_imaging.segmentation.prediction.predictor import Predictor
 
+    plan = model.plan.model_copy(update={"data": labels.data})
     try:
-        return Predictor(model.plan.model_copy(update={"data": labels.data}), model.weights, labels.values)
+        return Predictor(plan, model.weights, labels.values, lambda text: print_line(console, f"warning: {text}"))
     except RefusedError as error:
         raise InputError(f"{model.weights}: {error}; copy the whole model from its run again") from error
 

@@ -46,7 +46,7 @@ def predict(model: TrainedModel, options: Options) -> bool:
     for line in _decision_rules(model):
         typer.echo(printable(line))
     found.show(console)
-    predictor = _load(model)
+    predictor = _load(model, console)
 
     header = ["case", *_columns(model.plan.data.targets or ()), "scan", "note"]
     written = 0
@@ -109,12 +109,14 @@ def _decision_rules(model: TrainedModel) -> Iterator[str]:
             yield f"{target.name}: the most probable of {', '.join(classes)}"
 
 
-def _load(model: TrainedModel) -> Predictor:
+def _load(model: TrainedModel, console: Console) -> Predictor:
     # torch takes seconds to import, so the arguments are checked first.
     from fedward_imaging.classification.predictor import Predictor
 
     try:
-        return Predictor(model.plan, model.weights, model.thresholds)
+        return Predictor(
+            model.plan, model.weights, model.thresholds, lambda text: print_line(console, f"warning: {text}")
+        )
     except RefusedError as error:
         raise InputError(f"{model.weights}: {error.detail or error}") from error
 

@@ -25,13 +25,13 @@ class FrozenFeatures:
 
     def __init__(self, plan: Plan, weights: Path, device: torch.device) -> None:
         self._has_volumes = has_volumes(plan.training)
-        self._backbone = Backbone(plan.training.patch[:2], architecture_of(plan.model).depth)
-        self._backbone.load_published(weights)
-        self._backbone.eval().to(device)
+        self.backbone = Backbone(plan.training.patch[:2], architecture_of(plan.model).depth)
+        self.backbone.load_published(weights)
+        self.backbone.eval().to(device)
 
     def __call__(self, pictures: torch.Tensor) -> NDArray[np.float32]:
         """Return a case's features (features,). The maximum over slices keeps a finding that only one of them shows."""
-        slices = self._backbone.describe(pictures).cpu().numpy()
+        slices = self.backbone.describe(pictures).cpu().numpy()
         return np.concatenate([slices.mean(axis=0), slices.max(axis=0)]) if self._has_volumes else slices[0].copy()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,8 +25,8 @@ from fedward_imaging.datasets.voxels.scans import read_images
 from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.doubts.scan_check import ScanCheck
 from fedward_imaging.training.allocation import reuse_freed_memory
-from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.plausibility import unlike_training
+from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_imaging.training.pretrained import find_weights
 from fedward_protocol import classifier
 from fedward_protocol.plan import Plan
@@ -45,12 +46,13 @@ class Prediction:
 
 
 class Predictor:
-    """A trained classifier, on a GPU if there is one.
+    """A trained classifier, on a GPU if one works.
 
     Args:
         plan: the job that trained it.
         weights: a safetensors file. A linear head takes its backbone from there, or else from the pretrained weights.
         thresholds: by the key of a positive class; without one, the most probable class is predicted.
+        warn: receives the reason why a GPU is not used.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated.
@@ -59,15 +61,17 @@ class Predictor:
         RefusedError: NETWORK_INVALID if the weights are not those of this model, or the backbone is not available.
     """
 
-    def __init__(self, plan: Plan, weights: Path, thresholds: Mapping[str, float]) -> None:
+    def __init__(
+        self, plan: Plan, weights: Path, thresholds: Mapping[str, float], warn: Callable[[str], None] | None = None
+    ) -> None:
         for field, text in classifier.conflicts(plan.model, plan.data, plan.training):
             raise RefusedError(Reason.NETWORK_INVALID, f"{field}: {text}")
-        self.device, _ = prepare_device()
+        self._device = PredictionDevice(warn)
         reuse_freed_memory()
         self._plan = plan
         self._counts = classifier.logit_counts(plan.data)
         self._thresholds = classifier.thresholds_by_target(plan.data, thresholds)
-        self._features: FrozenFeatures | None = None
+        self._features: Callable[[torch.Tensor], Floats] | None = None
         self._logits: Callable[[Any], Floats]
         tensors = read_tensors(weights)
         if classifier.architecture_of(plan.model).is_frozen:
@@ -77,19 +81,23 @@ class Predictor:
             if plan.training.prediction_checks:
                 expected[VALIDATION_PROFILE] = first_rows(regions=0)
             own = _fitting(tensors, {name: each.shape for name, each in expected.items()})
-            self._features = FrozenFeatures(
-                plan, weights if is_published(tensors) else find_weights(DINOV2_SMALL), self.device
-            )
+            published = weights if is_published(tensors) else find_weights(DINOV2_SMALL)
+            frozen = FrozenFeatures(plan, published, torch.device("cpu"))
+            self._features = lambda pictures: self._device.run(frozen.backbone, partial(frozen, pictures))
             self._logits = lambda features: head.logits_of(features[None], own)[0]
             self._check = check_of_head(own, plan)
         else:
             network = Network(plan)
             own = _fitting(tensors, {name: tuple(each.shape) for name, each in network.state_dict().items()})
             network.load_state_dict({name: torch.from_numpy(values) for name, values in own.items()})
-            network.to(self.device)
-            self._logits = lambda pictures: network_logits(network, pictures)
+            self._logits = lambda pictures: self._device.run(network, partial(network_logits, network, pictures))
             self._check = ScanCheck.of_profiles(own, plan, weights)
         self.gaps = self._check.gaps
+
+    @property
+    def device(self) -> torch.device:
+        """The device of the next prediction."""
+        return self._device.current
 
     def predict(self, case: Case) -> Prediction:
         """Classify one scan.

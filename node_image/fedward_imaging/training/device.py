@@ -33,11 +33,16 @@ def prepare_device() -> tuple[torch.device, int]:
             allocated,
             torch.version.cuda or "(this PyTorch has none: the image is built for CPUs)",
         )
+    return device, set_up(device)
+
+
+def set_up(device: torch.device) -> int:
+    """Set torch's threads and algorithms for a device, and return the number of threads."""
     quota = _QUOTA.read_text() if _QUOTA.is_file() else ""
     threads = thread_count(os.environ, _allowed_cores(), quota)
     torch.set_num_threads(threads)
     choose_algorithms(device)
-    return device, threads
+    return threads
 
 
 def choose_algorithms(device: torch.device) -> None:
@@ -50,6 +55,8 @@ def choose_algorithms(device: torch.device) -> None:
     torch.use_deterministic_algorithms(not is_gpu)
     torch.backends.cudnn.deterministic = not is_gpu
     torch.backends.cudnn.benchmark = is_gpu and not _is_mig_slice(device)
+    # From Ampere on, convolutions in float32 would otherwise keep only as many digits as float16 has.
+    torch.backends.cudnn.allow_tf32 = False
 
 
 def _is_mig_slice(device: torch.device) -> bool:
@@ -101,6 +108,8 @@ def allocated_gpu(environment: Mapping[str, str], exists: Callable[[str], bool])
         environment: NVIDIA's device plugin names the GPUs in it; "all" comes from an image and allocates none.
         exists: returns whether a file exists.
     """
+    if environment.get("CUDA_VISIBLE_DEVICES") in ("", "-1"):  # hidden on purpose
+        return None
     named = environment.get("NVIDIA_VISIBLE_DEVICES", "")
     if named not in ("", "void", "none", "all"):
         return f"NVIDIA_VISIBLE_DEVICES={named}"

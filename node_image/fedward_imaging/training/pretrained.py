@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import hashlib
 import os
+import queue
 import shutil
 import sys
+import threading
+from contextlib import suppress
 from pathlib import Path
 
 from fedward_protocol.pretrained import PRETRAINED, PretrainedWeights
@@ -20,14 +23,18 @@ _FILE = "model.safetensors"
 _REMEDY = f"run `python -m {__spec__.name} DIR` on a machine with internet access, copy DIR, and set {VARIABLE}=DIR"
 
 
-def find_weights(weights: PretrainedWeights) -> Path:
+class UnreachableError(RefusedError):
+    """The server of the weights cannot be reached, so other downloads from it would fail too."""
+
+
+def find_weights(weights: PretrainedWeights, *, may_download: bool = True) -> Path:
     """Return the file of the weights, after checking its digest.
 
     Raises:
         RefusedError: NETWORK_INVALID if the file cannot be had, or has other content.
     """
     folder = os.environ.get(VARIABLE)
-    path = Path(folder, weights.name, _FILE) if folder else _download(weights)
+    path = Path(folder, weights.name, _FILE) if folder else _download(weights, only_cached=not may_download)
     try:
         with path.open("rb") as file:
             digest = hashlib.file_digest(file, "sha256").hexdigest()
@@ -40,15 +47,43 @@ def find_weights(weights: PretrainedWeights) -> Path:
     return path
 
 
-def _download(weights: PretrainedWeights) -> Path:
+def _download(weights: PretrainedWeights, *, only_cached: bool) -> Path:
     """Return the file in the Hugging Face cache. With a pinned revision, a cached file takes no request."""
+    failure = f"the pretrained weights {weights.name} cannot be downloaded"
     try:
-        from huggingface_hub import hf_hub_download
+        from huggingface_hub import hf_hub_download, try_to_load_from_cache
 
-        return Path(hf_hub_download(weights.name, _FILE, revision=weights.revision))
+        is_cached = isinstance(try_to_load_from_cache(weights.name, _FILE, revision=weights.revision), str)
+        problem = None if is_cached or only_cached else _connection_problem(weights)
+        if problem is None:
+            return Path(hf_hub_download(weights.name, _FILE, revision=weights.revision, local_files_only=only_cached))
     except Exception as error:  # the errors of its HTTP client differ between versions
-        detail = f"the pretrained weights {weights.name} cannot be downloaded ({type(error).__name__}); {_REMEDY}"
-        raise RefusedError(Reason.NETWORK_INVALID, detail) from error
+        raise RefusedError(Reason.NETWORK_INVALID, f"{failure} ({type(error).__name__}); {_REMEDY}") from error
+    raise UnreachableError(Reason.NETWORK_INVALID, f"{failure} ({problem}); {_REMEDY}")
+
+
+def _connection_problem(weights: PretrainedWeights) -> str | None:
+    """Send one request, and return why it got no answer. Behind a silent firewall, a download retries for minutes."""
+    from huggingface_hub import constants, get_hf_file_metadata, hf_hub_url
+    from huggingface_hub.errors import HfHubHTTPError
+
+    seconds = constants.HF_HUB_ETAG_TIMEOUT
+    outcome: queue.SimpleQueue[str | None] = queue.SimpleQueue()
+
+    def request() -> None:
+        try:
+            with suppress(HfHubHTTPError):  # the server has answered, and the download retries if it is only busy
+                get_hf_file_metadata(hf_hub_url(weights.name, _FILE, revision=weights.revision), timeout=seconds)
+            outcome.put(None)
+        except Exception as error:  # noqa: BLE001 - the errors of its HTTP client differ between versions
+            outcome.put(type(error).__name__)
+
+    # The client's own timeout starts anew for each of the server's addresses, and does not cover DNS.
+    threading.Thread(target=request, daemon=True).start()
+    try:
+        return outcome.get(timeout=seconds)
+    except queue.Empty:
+        return f"no answer within the {seconds} s of HF_HUB_ETAG_TIMEOUT"
 
 
 def copy_weights(folder: Path) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import torch
 from numpy.typing import NDArray
 
 from fedward_autoconfig.draft import show_names
@@ -25,9 +26,9 @@ from fedward_imaging.segmentation.preparation import prepare
 from fedward_imaging.segmentation.specification import check_settings
 from fedward_imaging.segmentation.validation import limits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
-from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.dimensions import unsuitable_kind
 from fedward_imaging.training.plausibility import unlike_training
+from fedward_imaging.training.prediction_device import PredictionDevice
 from fedward_protocol.plan import LabelValue, Plan
 
 _MOST_VOXELS = 2**31
@@ -72,12 +73,13 @@ class Prediction:
 
 
 class Predictor:
-    """A trained network, on a GPU if there is one.
+    """A trained network, on a GPU if one works.
 
     Args:
         plan: the job that trained it.
         weights: a safetensors file.
         label_values: the regions to write, in painting order.
+        warn: receives the reason why a GPU is not used.
 
     Attributes:
         gaps: the checks that this model lacks, or that are not calibrated, and what the scans so far have lacked.
@@ -86,12 +88,14 @@ class Predictor:
         RefusedError: the network cannot be built, or the weights are not its own.
     """
 
-    def __init__(self, plan: Plan, weights: Path, label_values: Sequence[LabelValue]) -> None:
+    def __init__(
+        self, plan: Plan, weights: Path, label_values: Sequence[LabelValue], warn: Callable[[str], None] | None = None
+    ) -> None:
         check_settings(plan)
-        self.device, _ = prepare_device()
+        self._device = PredictionDevice(warn)
         reuse_freed_memory()
         self._plan = plan
-        self._network = load_network(plan, weights).to(self.device)
+        self._network = load_network(plan, weights)
         regions = region_names(plan.data)
         self._painted = [(regions.index(label.region), label) for label in label_values]
         self._limits = limits_of(self._network, plan)
@@ -102,6 +106,11 @@ class Predictor:
                 f"not calibrated: the confidence of {show_names(others)}, which gets a note only below "
                 f"{DEFAULT_CONFIDENCE}; also look at the results with the lowest confidence",
             )
+
+    @property
+    def device(self) -> torch.device:
+        """The device of the next prediction."""
+        return self._device.current
 
     def predict(self, case: Case, adjust: Callable[[NDArray[Any]], NDArray[Any]] | None = None) -> Prediction:
         """Segment one scan. `adjust` may move or clear the result's voxels, on the file's axes, before they count.
@@ -121,7 +130,9 @@ class Predictor:
 
         prepared = prepare(scan.image, scan.affine, self._plan)
         warnings += self._check.notes(slices_of(prepared.image, self._plan))
-        segmentation = segment_prepared(self._network, prepared.image, prepared.origin, self._plan)
+        segmentation = self._device.run(
+            self._network, partial(segment_prepared, self._network, prepared.image, prepared.origin, self._plan)
+        )
         del prepared  # before the label map is allocated
         if adjust:
             for layer in segmentation.values:

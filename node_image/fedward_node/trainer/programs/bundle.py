@@ -193,6 +193,7 @@ class Bundle:
         self._link_case_lists(data)
         os.chdir(self.folder)
         device, _ = prepare_device()
+        torch.backends.cudnn.allow_tf32 = True  # PyTorch's default, with which the bundle's author has trained
         settings = {
             "bundle_root": str(self.folder),
             "dataset_dir": f"{data}/",  # some bundles append a name without a slash

@@ -30,6 +30,7 @@ def test_threads_follow_the_environment_and_the_containers_quota(environment, co
         ({"NVIDIA_VISIBLE_DEVICES": "void"}, ("/dev/nvidiactl",), "/dev/nvidiactl"),
         ({}, ("/dev/kfd",), "/dev/kfd"),
         ({"NVIDIA_VISIBLE_DEVICES": "all"}, (), None),
+        ({"CUDA_VISIBLE_DEVICES": ""}, ("/dev/nvidiactl",), None),
         ({}, (), None),
     ],
 )
@@ -44,6 +45,7 @@ def test_a_gpu_that_pytorch_does_not_find_is_an_error_in_the_log(monkeypatch, ca
     from fedward_imaging.training.device import prepare_device
 
     monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
+    monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
     monkeypatch.setenv("NVIDIA_VISIBLE_DEVICES", "GPU-42")
     assert prepare_device()[0].type == "cpu"
     assert "a GPU was allocated (NVIDIA_VISIBLE_DEVICES=GPU-42)" in caplog.text

@@ -1,0 +1,51 @@
+"""Announce a long training that the user has not asked for, before it starts."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+
+from fedward_cli.jobs import machine
+from fedward_cli.jobs.job_file import JobFile
+from fedward_protocol.plan import Plan
+
+_ASSUMED_STEP_S = 0.2
+"""No GPU has been measured. The progress display replaces this guess with the real pace."""
+_SHORT_S = 600
+
+
+def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
+    """Show the duration of a new automatic job whose effort was chosen because there is a GPU."""
+    if job.configuration is None or job.site_data is None or job.configuration.given["model"]["auto"].get("effort"):
+        return
+    cards = machine.with_room(machine.gpus(), len(plan.sites))
+    cases = [job.site_data.statistics[site].cases for site in plan.training_sites]
+    if cards and (notice := _notice(plan, cases, len(cards))):
+        say(notice)
+
+
+def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
+    """Return how long a plan of the effort `full` takes, and how to get a result sooner; None if it is short.
+
+    Args:
+        plan: the job.
+        cases: the number of cases at each site that trains.
+        cards: the number of GPUs, which the sites share.
+    """
+    steps = plan.rounds.count * sum(_steps_in_a_round(plan, count) for count in cases)
+    seconds = steps * _ASSUMED_STEP_S / min(cards, len(cases))
+    if seconds < _SHORT_S:
+        return None
+    duration = f"{seconds / 3600:.0f} hours" if seconds >= 2 * 3600 else f"{round(seconds / 60, -1):.0f} minutes"
+    return (
+        f"this machine has a GPU, so the effort is full: about {steps:,} training steps, which take {duration} if a "
+        f"step takes {_ASSUMED_STEP_S} s. A measured estimate appears once training runs. For a first result in "
+        "minutes, press Ctrl-C and start a run in a new folder with --effort quick"
+    )
+
+
+def _steps_in_a_round(plan: Plan, cases: int) -> int:
+    if plan.model.network and plan.model.network.args.get("trained_blocks") == 0:
+        return 0  # a linear head takes no step through its backbone
+    training = plan.training
+    return training.local_steps or (training.local_epochs or 1) * math.ceil(cases / training.batch_size)

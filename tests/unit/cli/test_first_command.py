@@ -1,0 +1,128 @@
+"""`fedward run` and `fedward predict` on machines with an old card, a full card, or no internet."""
+
+import json
+import socket
+
+import numpy as np
+import pytest
+from tests.unit.cli import trained_models as models
+from tests.unit.cli.test_automatic import start
+from tests.unit.imaging.survey import sites
+from tests.unit.node.trainer import program_agent as agent
+
+from fedward_cli.jobs import machine
+from fedward_cli.jobs.automatic import configure_job, sourceless_spec
+from fedward_cli.jobs.duration import announce_duration
+from fedward_cli.jobs.job_file import load_job
+
+GIB = 2**30
+
+
+@pytest.fixture
+def install_cards(monkeypatch):
+    """Return a function that gives the machine cards with so many free bytes; a card with 0 fails its check."""
+
+    def forget():
+        machine._examine.cache_clear()
+        machine.gpus.cache_clear()
+
+    def install(sizes):
+        report = json.dumps({"sizes": sizes, "problem": None if all(sizes) else "no kernel image"})
+        monkeypatch.delenv(machine.VISIBLE_GPUS, raising=False)
+        monkeypatch.setattr(machine, "_DRIVERS", ["/dev/null"])
+        monkeypatch.setattr(machine, "_EXAMINE", f"print({report!r})")
+        forget()
+
+    yield install
+    forget()
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize(
+    ("free", "effort", "visible", "warns"),
+    [
+        ([8 * GIB], None, "0", False),
+        ([8 * GIB], "quick", "0", False),
+        ([0, 8 * GIB], None, "1", True),
+        ([GIB // 2, 8 * GIB], None, "1", False),
+        ([0], None, "", True),
+        ([GIB // 2], None, "", True),
+    ],
+)
+def test_only_a_usable_card_selects_the_long_training(free, effort, visible, warns, install_cards, tmp_path):
+    install_cards(free)
+    sites.site(tmp_path / "north")
+    settings = ["rounds.count=1000", "training.localSteps=90", *([f"model.auto.effort={effort}"] if effort else [])]
+    job = configure_job(load_job(None, settings, {"north": tmp_path / "north"}, spec=sourceless_spec()), print)
+    plan = job.plan()
+    lines = []
+
+    announce_duration(job, plan, lines.append)
+
+    is_full = bool(visible) and effort is None
+    assert (plan.model.network.args["filters"][0] == 32) == is_full
+    assert ["5 hours" in line and "--effort quick" in line for line in lines] == [True] * is_full
+    assert machine.visible_gpus(plan) == {"north": visible}
+    assert bool(machine.gpu_warning() or machine.gpu_shortage(plan)) == warns
+
+
+def test_each_site_leaves_room_for_its_cuda_context():
+    cards = [machine.Gpu("0", 6 * GIB + 1000)]
+    assert [machine.memory_share(cards, count) / GIB for count in (1, 4, 20)] == [5.5, 1, 0]
+
+
+@pytest.mark.torch
+def test_predict_uses_the_cpu_if_the_card_fails_its_check(tmp_path, monkeypatch, capsys):
+    import torch
+
+    if torch.cuda.is_available():
+        pytest.skip("needs a machine without a GPU")
+    plan = models.organ_plan(values=models.VALUES)
+    run = models.deliver(tmp_path / "run", plan, agent.create_model(plan, tmp_path))
+    scans = models.organ_dataset(tmp_path / "data") / "imagesTr"
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+
+    assert models.predict(run, scans, "--out", tmp_path / "out") == 0
+    assert capsys.readouterr().err.count("warning: predicting on the CPU") == 1
+
+
+@pytest.mark.torch
+def test_a_prediction_that_exhausts_the_card_is_repeated_on_the_cpu():
+    import torch
+
+    from fedward_imaging.training.prediction_device import PredictionDevice
+
+    warnings = []
+    device = PredictionDevice(warnings.append)
+    device.current = torch.device("meta")
+
+    def compute():
+        if device.current.type != "cpu":
+            raise torch.OutOfMemoryError
+        return "result"
+
+    assert [device.run(torch.nn.Identity(), compute) for _ in range(2)] == ["result"] * 2
+    assert len(warnings) == 1
+
+
+@pytest.mark.torch
+def test_a_server_that_never_answers_gets_one_request(tmp_path, monkeypatch, capsys):
+    from huggingface_hub import constants
+
+    sites.site(tmp_path / "north", mask=np.tile(sites.liver(), (4, 4, 1)), spacing=(1, 1, 5))
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        address = f"http://127.0.0.1:{silent.getsockname()[1]}"
+        monkeypatch.delenv("FEDWARD_PRETRAINED", raising=False)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", address + "/{repo_id}/{revision}/{filename}")
+        monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        monkeypatch.setattr(constants, "HF_HUB_ETAG_TIMEOUT", 0.2)
+
+        assert start(tmp_path).plan.model.network.pretrained is None
+
+        silent.accept()[0].close()
+        silent.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            silent.accept()
+    assert "set FEDWARD_PRETRAINED" in capsys.readouterr().out
