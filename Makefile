@@ -64,7 +64,7 @@ test: lint imports ## every check, and the unit and process tests; needs no Kube
 	@$(MAKE) --no-print-directory -j 3 unit-and-process types docs
 	@echo "Passed. Skipped tests, and what they need:"
 	@grep -h . $(SKIPPED) || echo "    none"
-	@echo "Not included: make cluster, extended, e2e and others; see docs/contributor.md"
+	@echo "Not included: make cluster, extended, e2e and others; see docs/how-to/contributor.md"
 
 static: setup
 	@$(MAKE) --no-print-directory -j 2 types lint imports docs
@@ -111,7 +111,7 @@ e2e-all: setup  ## the same, and everything that can go wrong in it
 	@$(PYTEST) -rfEs -m e2e tests/e2e
 upgrade: setup  ## upgrade the previous release on such clusters while a job runs
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m upgrade tests/e2e/test_upgrade.py
-tutorial: setup ## run the commands of docs/tutorial-cluster.md on such a cluster
+tutorial: setup ## run the commands of docs/tutorials/tutorial-cluster.md on such a cluster
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -rs -m e2e tests/e2e/tutorial.py
 
 cluster-demo: setup ## bring up what `make e2e` tests, train on it, and leave it there to look at
@@ -122,14 +122,14 @@ cluster-demo-down: setup ## end it
 docs: setup     ## build the documentation into out/site
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --site-dir out/site
 
-bench: setup    ## measure the ratios of docs/benchmarks.md on this machine
+bench: setup    ## measure the ratios of docs/reference/benchmarks.md on this machine
 	@$(BIN)/python -m bench
 soak: setup     ## 1,000 rounds with kills, cut links, full disks and renewals (Linux); options in SOAK="--seed 1"
 	@unshare --map-root-user --mount $(BIN)/python -m tests.soak $(SOAK)
 
-crds metrics reference wire: setup ## generate custom resource definitions, docs/metrics.md, docs/reference or the gRPC stubs from their sources
+crds metrics reference wire: setup ## generate custom resource definitions, docs/reference/metrics.md, docs/reference or the gRPC stubs from their sources
 	@$(BIN)/python scripts/generate.py $@
-attacks: setup  ## measure the attacks in docs/threat-model.md
+attacks: setup  ## measure the attacks in docs/explanation/threat-model.md
 	@$(BIN)/python -m tests.attacks.attacks
 
 # Targets of the first release. Dashboards and rules are no longer generated, so `dashboards` only checks them.

@@ -6,54 +6,55 @@ strict: true
 validation:
   anchors: warn
 markdown_extensions: [admonition, tables, toc, pymdownx.superfences]
+hooks: [scripts/redirects.py]
+# These pages only forward readers of the repository. The site has redirects instead.
+exclude_docs: |
+  /*.md
+  !/index.md
 nav:
   - Home: index.md
-  - Install: installation.md
   - Tutorials:
-      - From scans to a prediction: tutorial.md
-      - From a table to a classifier: tutorial-classification.md
-      - On a cluster: tutorial-cluster.md
-  - Scans:
-      - Data: data.md
-      - Label values and colours: label-values.md
-      - Import DICOM: dicom.md
-      - Import annotations: annotations.md
-      - Check and split data: data-check.md
-  - Training:
-      - Jobs: researcher.md
-      - Automatic configuration: configuration.md
-      - Segmentation: segmentation.md
-      - Classification: classification.md
-      - Training programs: training-programs.md
-      - Large models and slow links: large-models.md
-  - Results:
-      - Evaluation: evaluation.md
-      - Find wrong labels: wrong-labels.md
-      - Reports: reports.md
-      - Models at the hospital: models.md
-      - Predict: predict.md
-  - Administrators:
-      - Run a hub: hub-admin.md
-      - Run a site: hospital-admin.md
-      - One server without Kubernetes: one-server.md
-      - GPUs: gpus.md
-      - Several jobs: queue.md
-      - Upgrade: upgrading.md
-      - Images: images.md
-      - Dashboards and alerts: alerts.md
-      - Troubleshooting: troubleshooting.md
-  - Security:
-      - Threat model: threat-model.md
-      - Privacy: privacy.md
-      - Review and approve jobs: approving.md
-      - Withdrawal and retention: retention.md
+      - From scans to a prediction: tutorials/tutorial.md
+      - From a table to a classifier: tutorials/tutorial-classification.md
+      - On a cluster: tutorials/tutorial-cluster.md
+  - How-to guides:
+      - Install: how-to/installation.md
+      - Data: how-to/data.md
+      - Label values and colours: how-to/label-values.md
+      - Import DICOM: how-to/dicom.md
+      - Import annotations: how-to/annotations.md
+      - Check and split data: how-to/data-check.md
+      - Jobs: how-to/researcher.md
+      - Classification: how-to/classification.md
+      - Training programs: how-to/training-programs.md
+      - Large models and slow links: how-to/large-models.md
+      - Evaluation: how-to/evaluation.md
+      - Find wrong labels: how-to/wrong-labels.md
+      - Reports: how-to/reports.md
+      - Models at the hospital: how-to/models.md
+      - Predict: how-to/predict.md
+      - Run a hub: how-to/hub-admin.md
+      - Run a site: how-to/hospital-admin.md
+      - One server without Kubernetes: how-to/one-server.md
+      - GPUs: how-to/gpus.md
+      - Upgrade: how-to/upgrading.md
+      - Images: how-to/images.md
+      - Review and approve jobs: how-to/approving.md
+      - Withdrawal and retention: how-to/retention.md
+      - Code and tests: how-to/contributor.md
+  - Explanations:
+      - Automatic configuration: explanation/configuration.md
+      - Several jobs: explanation/queue.md
+      - Threat model: explanation/threat-model.md
+      - Privacy: explanation/privacy.md
+      - Architecture: explanation/architecture.md
   - Reference:
-      - Glossary: glossary.md
+      - Segmentation: reference/segmentation.md
+      - Dashboards and alerts: reference/alerts.md
+      - Troubleshooting: reference/troubleshooting.md
+      - Glossary: reference/glossary.md
       - Custom resources: reference/resources.md
       - Commands: reference/commands.md
       - Python API: reference/python.md
-      - Metrics: metrics.md
-  - Contributors:
-      - Code and tests: contributor.md
-      - Benchmarks: benchmarks.md
-      - Architecture: architecture.md
+      - Metrics: reference/metrics.md
+      - Benchmarks: reference/benchmarks.md

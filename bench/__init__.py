@@ -1,4 +1,4 @@
-"""Benchmarks that print one table; docs/benchmarks.md explains it."""
+"""Benchmarks that print one table; docs/reference/benchmarks.md explains it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-# The job of docs/tutorial-cluster.md: two hospitals train on the scans of `fedward phantom`.
+# The job of docs/tutorials/tutorial-cluster.md: two hospitals train on the scans of `fedward phantom`.
 apiVersion: fedward.io/v1alpha1
 kind: FederatedJob
 metadata:

@@ -1,4 +1,4 @@
-# Import a DICOM export from one volume into a data set on another; see docs/dicom.md.
+# Import a DICOM export from one volume into a data set on another; see docs/how-to/dicom.md.
 # Set the rules, the image and the claims dicom-export and liver-scans, then:
 #   kubectl apply -n fedward -f examples/import-job.yaml
 # To add new studies, delete only the Job, and apply this file again.

@@ -88,7 +88,7 @@ flock 9
 if [ "${1:-}" = --bundle ]; then
   build_images "${images[@]}"
   mkdir -p "$(dirname "$2")"
-  tar -cf "$2" charts docs/images.md docs/one-server.md scripts/site_server.sh -C "$cache" "${images[@]/%/.tar}"
+  tar -cf "$2" charts docs/how-to/images.md docs/how-to/one-server.md scripts/site_server.sh -C "$cache" "${images[@]/%/.tar}"
 else
   build_images "${@:-${images[@]}}"
 fi

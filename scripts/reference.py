@@ -111,7 +111,8 @@ def _parameter(parameter: Any) -> tuple[str, ...]:
 
 def _python() -> Iterator[str]:
     yield "# Python API"
-    yield "[Training programs](../training-programs.md) import `fedward`. `fedward_cli.api` starts and reads runs."
+    yield "[Training programs](../how-to/training-programs.md) import `fedward`."
+    yield "`fedward_cli.api` starts and reads runs."
     yield "Only what this manual names is offered to programs. Every other module is internal."
     for name in MODULES:
         module = importlib.import_module(name)

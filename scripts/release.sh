@@ -3,7 +3,7 @@
 # (CycloneDX) of each image, and SHA256SUMS.
 #
 # Needs helm, and what scripts/images.sh needs. The charts pull images from IMAGE_REGISTRY unless told otherwise.
-# Their alerts link to RUNBOOK_URL/docs/alerts.md. CUDA12=1 adds the image trainer-cuda12.
+# Their alerts link to RUNBOOK_URL/docs/reference/alerts.md. CUDA12=1 adds the image trainer-cuda12.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 

@@ -11,7 +11,8 @@ ROOT = Path(__file__).resolve().parents[1]
 
 def commands(page):
     """Return the lines after a `$` prompt, each with its continuation lines."""
-    return re.findall(r"^\$ ((?:.*\\\n)*.*)", (ROOT / "docs" / page).read_text(encoding="utf-8"), re.MULTILINE)
+    text = (ROOT / "docs/tutorials" / page).read_text(encoding="utf-8")
+    return re.findall(r"^\$ ((?:.*\\\n)*.*)", text, re.MULTILINE)
 
 
 def run(lines, folder, **variables):

@@ -115,7 +115,7 @@ monitoring:
   enabled: false
   # Labels that your Prometheus selects monitors and rules by, for example release: kube-prometheus-stack.
   labels: {}
-  # Address of the folder that contains docs/alerts.md, for the links in alerts. Released charts have a default.
+  # Address of the folder that contains docs/reference/alerts.md, for the links in alerts. Released charts have a default.
   runbookUrl: ""
 
 # Labels and annotations for all objects of this chart and all pods, including those that the operator creates.

@@ -53,7 +53,7 @@ class ObjectProblem:
 
     Attributes:
         subject: kind and name of the object.
-        reason: reason of the condition; docs/troubleshooting.md has an entry for each of Fedward's own.
+        reason: reason of the condition; docs/reference/troubleshooting.md has an entry for each of Fedward's own.
         command: what to run next.
     """
 

@@ -1,4 +1,4 @@
-"""The reasons of the operator's conditions, Events and findings. docs/troubleshooting.md explains each.
+"""The reasons of the operator's conditions, Events and findings. docs/reference/troubleshooting.md explains each.
 
 A job's or a site's `state` is the reason of its condition Running. Reasons that processes send to each other are in
 `fedward_protocol.reasons`. A released value never changes, because users and alerts match on it.

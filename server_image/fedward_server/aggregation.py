@@ -1,7 +1,7 @@
 """Aggregation rules, computed block by block.
 
 To add a rule: describe its settings in `fedward_protocol.plan`, write a function here, and add it to `RULES`.
-docs/contributor.md names the tests and pages that go with it.
+docs/how-to/contributor.md names the tests and pages that go with it.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ from fedward_server.events import UpdateArrived
 from fedward_server.models import Models
 from fedward_server.state import JobState
 
-PAGE = Path(__file__).resolve().parents[2] / "docs/threat-model.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs/explanation/threat-model.md"
 
 Weights = Mapping[str, Values]
 """Of a model, or their difference in an update."""
@@ -314,7 +314,7 @@ async def _replay(values: Weights) -> Weights:
 
 @dataclass(frozen=True)
 class Attack:
-    """A row of the table in docs/threat-model.md.
+    """A row of the table in docs/explanation/threat-model.md.
 
     Attributes:
         run: returns the attack's success, 0 to 1; without arguments there is no defence.

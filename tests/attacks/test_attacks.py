@@ -1,4 +1,4 @@
-"""Each attack succeeds without its defence and fails with it, as docs/threat-model.md says."""
+"""Each attack succeeds without its defence and fails with it, as docs/explanation/threat-model.md says."""
 
 from __future__ import annotations
 

@@ -70,7 +70,7 @@ def effects(chart, *files):
         elif kind == "ServiceMonitor":
             effect = spec["endpoints"][0]["interval"], spec["endpoints"][0].get("scrapeTimeout", "10s")
         elif kind == "PrometheusRule":
-            effect = spec["groups"][0]["rules"][0]["annotations"]["runbook_url"].partition("#")[0]
+            effect = spec["groups"][0]["rules"][0]["annotations"]["runbook_url"].rpartition("docs/")[0]
         elif (kind, name) == ("NetworkPolicy", "fedward-gateway"):
             effect = spec["egress"][1]
         elif "dashboard" in name:

@@ -167,7 +167,7 @@ def test_a_missing_permission_is_named_with_a_link_to_the_documentation(hub_of, 
     done = hub_of.fedward(command, "brain", "-n", "default")
     assert done.returncode == 2
     assert "the right to get federatedjobs in the namespace default is missing" in done.stderr
-    assert "docs/hub-admin.md#researchers" in done.stderr
+    assert "docs/how-to/hub-admin.md#researchers" in done.stderr
 
 
 def test_a_report_needs_permission_to_create_pods_and_creates_a_restricted_one(hub_of, tmp_path):

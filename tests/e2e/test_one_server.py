@@ -128,7 +128,7 @@ def server(federation, tmp_path_factory):
 
 @pytest.fixture
 def bundle(federation, tmp_path):
-    """The folder that docs/one-server.md prepares: the unpacked bundle, and k3s with its installer, helm and images."""
+    """The folder of docs/how-to/one-server.md: the unpacked bundle, and k3s with its installer, helm and images."""
     build(cache(), ["k3s"])
     for name, archive in archives().items():
         (tmp_path / f"{name}.tar").symlink_to(archive)

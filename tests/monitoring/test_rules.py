@@ -12,7 +12,7 @@ import yaml
 from tests.monitoring.prometheus import CHARTS
 
 FOLDER = Path(__file__).parent
-DOCS = CHARTS.parent / "docs"
+DOCS = CHARTS.parent / "docs/reference"
 RULES = [
     rule
     for path in sorted(CHARTS.glob("*/rules/*.yaml"))
@@ -37,7 +37,7 @@ def test_every_alert_has_a_test() -> None:
 def test_every_alert_has_a_runbook_entry() -> None:
     names = re.findall(r"^### (\w+)", (DOCS / "alerts.md").read_text(), re.MULTILINE)
     assert names == [rule["alert"] for rule in RULES]
-    links = [f"docs/alerts.md#{name.lower()}" for name in names]
+    links = [f"docs/reference/alerts.md#{name.lower()}" for name in names]
     assert links == [rule["annotations"]["runbook_url"] for rule in RULES]
 
 

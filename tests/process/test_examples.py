@@ -20,7 +20,7 @@ from fedward import Task
 from fedward_cli.records import read_result
 
 ROOT = Path(__file__).parents[2]
-PAGE = ROOT / "docs/training-programs.md"
+PAGE = ROOT / "docs/how-to/training-programs.md"
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
 

@@ -28,7 +28,7 @@ PATIENTS = {f"Patient{number:02}" for number in range(40)}
 VALIDATION = sorted(validation_patients(PATIENTS, PATIENTS, 0.3, 0))
 LEAVING, ERASED, STAYING, *_ = VALIDATION
 WITH_LYMPHOMA = {VALIDATION[-1], min(PATIENTS.difference(VALIDATION))}
-MANUAL = Path(__file__).parents[2] / "docs/retention.md"
+MANUAL = Path(__file__).parents[2] / "docs/how-to/retention.md"
 
 
 def write_study(root):

@@ -1,5 +1,5 @@
 {{/*
-The deprecated values, all in this file. docs/upgrading.md lists them. Unless noted, a template takes the chart's context.
+The deprecated values, all in this file. docs/how-to/upgrading.md lists them. Unless noted, a template takes the chart's context.
 */}}
 
 {{/* Copies deprecated values to their successors in .Values. Each template file that reads one includes this first. */}}
@@ -232,7 +232,7 @@ spec:
 {{- with $used }}
 
 WARNING: these values are deprecated: {{ join ", " . }}.
-They still apply and take precedence over their successors; see docs/upgrading.md.
+They still apply and take precedence over their successors; see docs/how-to/upgrading.md.
 {{- end }}
 {{- if (.Values.tracing).endpoint }}
 

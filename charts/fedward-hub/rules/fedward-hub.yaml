@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/alerts.md has a runbook entry for each alert.
+# Alert rules for Prometheus. docs/reference/alerts.md has a runbook entry for each alert.
 groups:
 - name: fedward-hub
   rules:
@@ -13,7 +13,7 @@ groups:
     annotations:
       summary: Site {{ $labels.site }} is offline
       description: The hub has received no heartbeat for ten minutes. New jobs do not start there. Running jobs continue only if the gateway of the site still reaches the hub.
-      runbook_url: docs/alerts.md#fedwardsiteoffline
+      runbook_url: docs/reference/alerts.md#fedwardsiteoffline
 
   - alert: FedwardSiteLost
     # Absent sites do not count: they may wait for approval or for their schedule.
@@ -26,7 +26,7 @@ groups:
     annotations:
       summary: Site {{ $labels.site }} left the job {{ $labels.job_namespace }}/{{ $labels.job_name }}
       description: The site has been disconnected or failed for five minutes. Once it has been away for rounds.grace, rounds close without it if the other sites make up the quorum.
-      runbook_url: docs/alerts.md#fedwardsitelost
+      runbook_url: docs/reference/alerts.md#fedwardsitelost
 
   - alert: FedwardSiteNotCounted
     # Rounds that a site missed while it was disconnected do not count.
@@ -41,7 +41,7 @@ groups:
     annotations:
       summary: No update of {{ $labels.site }} was used in {{ $labels.job_namespace }}/{{ $labels.job_name }} for {{ $value }} rounds
       description: The site is connected, but its updates arrive too late or are refused.
-      runbook_url: docs/alerts.md#fedwardsitenotcounted
+      runbook_url: docs/reference/alerts.md#fedwardsitenotcounted
 
   - alert: FedwardQuorumAtRisk
     expr: |-
@@ -54,7 +54,7 @@ groups:
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} has fewer connected sites than its quorum'
       description: The number of connected training sites is {{ $value }}. The job waits for disconnected sites, without a limit unless it sets activeDeadlineSeconds. It fails if revoked sites leave no quorum, or failed ones unless it sets waitForRepair.
-      runbook_url: docs/alerts.md#fedwardquorumatrisk
+      runbook_url: docs/reference/alerts.md#fedwardquorumatrisk
 
   - alert: FedwardRoundStuck
     expr: |-
@@ -67,7 +67,7 @@ groups:
     annotations:
       summary: A round of {{ $labels.job_namespace }}/{{ $labels.job_name }} is open after its deadline
       description: The deadline passed {{ $value | humanizeDuration }} ago. The round waits for its quorum, and then up to rounds.grace for the other sites.
-      runbook_url: docs/alerts.md#fedwardroundstuck
+      runbook_url: docs/reference/alerts.md#fedwardroundstuck
 
   - alert: FedwardJobFailingRepeatedly
     expr: |-
@@ -77,7 +77,7 @@ groups:
     annotations:
       summary: The aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} failed {{ $value }} times
       description: Kubernetes restarts the aggregator from its checkpoint until the backoffLimit of the job is reached.
-      runbook_url: docs/alerts.md#fedwardjobfailingrepeatedly
+      runbook_url: docs/reference/alerts.md#fedwardjobfailingrepeatedly
 
   - alert: FedwardJobFailed
     expr: |-
@@ -87,7 +87,7 @@ groups:
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} failed'
       description: The Failed condition of the job contains the reason. This alert resolves after one hour.
-      runbook_url: docs/alerts.md#fedwardjobfailed
+      runbook_url: docs/reference/alerts.md#fedwardjobfailed
 
   - alert: FedwardJobNeedsRepair
     expr: max by (job_namespace, job_name, state) (fedward_operator_job_state{state=~"WaitingForRepair|VolumeMissing"}) == 1
@@ -96,7 +96,7 @@ groups:
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} waits for a repair: {{ $labels.state }}'
       description: The job cannot continue until a person acts. The message of its Running condition says what is missing.
-      runbook_url: docs/alerts.md#fedwardjobneedsrepair
+      runbook_url: docs/reference/alerts.md#fedwardjobneedsrepair
 
   - alert: FedwardAggregatorNodeUnreachable
     expr: max by (job_namespace, job_name) (fedward_operator_job_state{state="NodeUnreachable"}) == 1
@@ -105,7 +105,7 @@ groups:
     annotations:
       summary: The node of the aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} is unreachable
       description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe fjob names the node.
-      runbook_url: docs/alerts.md#fedwardaggregatornodeunreachable
+      runbook_url: docs/reference/alerts.md#fedwardaggregatornodeunreachable
 
   - alert: FedwardJobNotTracked
     expr: max by (job_namespace, job_name) (fedward_operator_job_tracked) == 0
@@ -114,7 +114,7 @@ groups:
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} is not logged to MLflow'
       description: The MLflow server has missed data of the job for 30 minutes. This does not affect training.
-      runbook_url: docs/alerts.md#fedwardjobnottracked
+      runbook_url: docs/reference/alerts.md#fedwardjobnottracked
 
   - alert: FedwardRefusalsRising
     # increase() misses the first sample of a new series, so new series count in full.
@@ -127,7 +127,7 @@ groups:
     annotations:
       summary: '{{ $labels.job_namespace }}/{{ $labels.job_name }} refuses requests of {{ $labels.site }}: {{ $labels.reason }}'
       description: '{{ $value }} requests were refused within six hours.'
-      runbook_url: docs/alerts.md#fedwardrefusalsrising
+      runbook_url: docs/reference/alerts.md#fedwardrefusalsrising
 
   - alert: FedwardScoreFalling
     expr: |-
@@ -138,7 +138,7 @@ groups:
     annotations:
       summary: '{{ $labels.metric }} of {{ $labels.job_namespace }}/{{ $labels.job_name }} fell by {{ $value | printf "%.2f" }}'
       description: The latest global model is much worse than the best one. The best model is kept.
-      runbook_url: docs/alerts.md#fedwardscorefalling
+      runbook_url: docs/reference/alerts.md#fedwardscorefalling
 
   - alert: FedwardSiteDiverging
     expr: |-
@@ -152,7 +152,7 @@ groups:
     annotations:
       summary: The model of {{ $labels.job_namespace }}/{{ $labels.job_name }} performs badly at {{ $labels.site }}
       description: '{{ $labels.metric }} at this site is {{ $value | printf "%.2f" }} worse than at all sites together.'
-      runbook_url: docs/alerts.md#fedwardsitediverging
+      runbook_url: docs/reference/alerts.md#fedwardsitediverging
 
   - alert: FedwardSiteLabelsDoubtful
     # The operator keeps the verdict as long as the job exists, so its series counts for one day only.
@@ -164,7 +164,7 @@ groups:
     annotations:
       summary: The labels of {{ $labels.site }} disagree with the model of {{ $labels.job_namespace }}/{{ $labels.job_name }}
       description: The check of labels found {{ $labels.reason }}. The job's condition LabelsDoubtful explains what to ask the hospital.
-      runbook_url: docs/alerts.md#fedwardsitelabelsdoubtful
+      runbook_url: docs/reference/alerts.md#fedwardsitelabelsdoubtful
 
   - alert: FedwardCACertificateExpiring
     expr: min(fedward_operator_authority_not_after_timestamp_seconds) - time() < 60 * 86400
@@ -173,7 +173,7 @@ groups:
     annotations:
       summary: The federation's CA certificate expires in {{ $value | humanizeDuration }}
       description: All certificates of the federation expire with it.
-      runbook_url: docs/alerts.md#fedwardcacertificateexpiring
+      runbook_url: docs/reference/alerts.md#fedwardcacertificateexpiring
 
   - alert: FedwardAggregatorCertificateExpiring
     expr: fedward_aggregator_certificate_not_after_timestamp_seconds - time() < 14 * 86400
@@ -182,7 +182,7 @@ groups:
     annotations:
       summary: The certificate of {{ $labels.job_namespace }}/{{ $labels.job_name }} expires in {{ $value | humanizeDuration }}
       description: The operator should have renewed the certificate.
-      runbook_url: docs/alerts.md#fedwardaggregatorcertificateexpiring
+      runbook_url: docs/reference/alerts.md#fedwardaggregatorcertificateexpiring
 
   - alert: FedwardAggregatorStorageLow
     expr: fedward_aggregator_volume_free_bytes / fedward_aggregator_volume_size_bytes < 0.1
@@ -191,7 +191,7 @@ groups:
     annotations:
       summary: The volume of {{ $labels.job_namespace }}/{{ $labels.job_name }} is almost full
       description: '{{ $value | humanizePercentage }} is free. A round needs space for one update per site and the next model.'
-      runbook_url: docs/alerts.md#fedwardaggregatorstoragelow
+      runbook_url: docs/reference/alerts.md#fedwardaggregatorstoragelow
 
   - alert: FedwardAggregatorStorageFull
     expr: fedward_aggregator_storage_full == 1
@@ -199,7 +199,7 @@ groups:
     annotations:
       summary: The volume of {{ $labels.job_namespace }}/{{ $labels.job_name }} is full
       description: The aggregator refuses updates and cannot close the round.
-      runbook_url: docs/alerts.md#fedwardaggregatorstoragefull
+      runbook_url: docs/reference/alerts.md#fedwardaggregatorstoragefull
 
   - alert: FedwardHubOperatorStuck
     expr: |-
@@ -211,7 +211,7 @@ groups:
     annotations:
       summary: The hub operator does not make progress
       description: An object has waited for more than five minutes, a permission is missing, or the caches are incomplete. Running jobs continue.
-      runbook_url: docs/alerts.md#fedwardhuboperatorstuck
+      runbook_url: docs/reference/alerts.md#fedwardhuboperatorstuck
 
   - alert: FedwardHubOperatorLeaderless
     expr: max(fedward_operator_leading and on (instance) fedward_operator_build_info{role="hub"}) == 0
@@ -220,7 +220,7 @@ groups:
     annotations:
       summary: The hub operator has no leader
       description: No replica holds the Lease. Running jobs continue; no job is started or restarted.
-      runbook_url: docs/alerts.md#fedwardhuboperatorleaderless
+      runbook_url: docs/reference/alerts.md#fedwardhuboperatorleaderless
 
   - alert: FedwardHubOperatorMissing
     expr: absent(fedward_operator_build_info{role="hub"})
@@ -229,7 +229,7 @@ groups:
     annotations:
       summary: The hub operator exports no metrics
       description: The operator is down or Prometheus cannot reach it. Most other hub alerts cannot fire.
-      runbook_url: docs/alerts.md#fedwardhuboperatormissing
+      runbook_url: docs/reference/alerts.md#fedwardhuboperatormissing
 
   - alert: FedwardAggregatorMissing
     expr: |-
@@ -241,7 +241,7 @@ groups:
     annotations:
       summary: The aggregator of {{ $labels.job_namespace }}/{{ $labels.job_name }} exports no metrics
       description: The job is active, but its aggregator is down or Prometheus does not scrape it.
-      runbook_url: docs/alerts.md#fedwardaggregatormissing
+      runbook_url: docs/reference/alerts.md#fedwardaggregatormissing
 
   # Without it, the dashboard could not tell "no alert" from "no rules".
   - record: fedward:hub_rules:loaded

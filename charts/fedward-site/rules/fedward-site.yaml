@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. docs/alerts.md has a runbook entry for each alert.
+# Alert rules for Prometheus. docs/reference/alerts.md has a runbook entry for each alert.
 groups:
 - name: fedward-site
   rules:
@@ -9,7 +9,7 @@ groups:
     annotations:
       summary: The site cannot reach the hub
       description: The site operator has been disconnected from the hub for ten minutes.
-      runbook_url: docs/alerts.md#fedwardhubunreachable
+      runbook_url: docs/reference/alerts.md#fedwardhubunreachable
 
   - alert: FedwardGatewayDisconnected
     expr: fedward_gateway_hub_connected == 0 and on (job_namespace, job_name, site) fedward_gateway_attending == 1
@@ -18,7 +18,7 @@ groups:
     annotations:
       summary: The gateway is disconnected from {{ $labels.job_namespace }}/{{ $labels.job_name }}
       description: A trainer is active, but the gateway cannot reach the aggregator. Updates are kept and sent later.
-      runbook_url: docs/alerts.md#fedwardgatewaydisconnected
+      runbook_url: docs/reference/alerts.md#fedwardgatewaydisconnected
 
   - alert: FedwardTrainerStuck
     # Heartbeats continue while a training program hangs, so this looks at the processed cases.
@@ -31,7 +31,7 @@ groups:
     annotations:
       summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} does not make progress
       description: The trainer has reported no further case for 15 minutes.
-      runbook_url: docs/alerts.md#fedwardtrainerstuck
+      runbook_url: docs/reference/alerts.md#fedwardtrainerstuck
 
   - alert: FedwardTrainerWaitsForData
     # The ratio has no value between rounds.
@@ -43,7 +43,7 @@ groups:
     annotations:
       summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} mostly waits for data
       description: It waits for {{ $value | humanizePercentage }} of its training time. Give it more cores or a faster disk.
-      runbook_url: docs/alerts.md#fedwardtrainerwaitsfordata
+      runbook_url: docs/reference/alerts.md#fedwardtrainerwaitsfordata
 
   - alert: FedwardTrainerNodeUnreachable
     expr: max by (job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1
@@ -52,7 +52,7 @@ groups:
     annotations:
       summary: The node of the trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} is unreachable
       description: Start the node, or make sure that it is off and run kubectl taint node NODE node.kubernetes.io/out-of-service=nodeshutdown:NoExecute. kubectl describe sjob names the node.
-      runbook_url: docs/alerts.md#fedwardtrainernodeunreachable
+      runbook_url: docs/reference/alerts.md#fedwardtrainernodeunreachable
 
   - alert: FedwardGatewayRefusalsRising
     # FedwardGatewayDisconnected covers HubUnreachable. Without a valid job token, the job labels are empty.
@@ -65,7 +65,7 @@ groups:
     annotations:
       summary: 'Requests of {{ $labels.job_namespace }}/{{ $labels.job_name }} are refused: {{ $labels.reason }}'
       description: The gateway or the hub refused {{ $value }} requests within six hours.
-      runbook_url: docs/alerts.md#fedwardgatewayrefusalsrising
+      runbook_url: docs/reference/alerts.md#fedwardgatewayrefusalsrising
 
   - alert: FedwardBudgetNearlySpent
     # The last values bridge a restart. After an update without a guarantee, a budget lets none leave.
@@ -81,7 +81,7 @@ groups:
     annotations:
       summary: The privacy budget of {{ $labels.dataset }} is almost spent
       description: '{{ $value | humanizePercentage }} is spent. When the budget is spent, no update trained on this data set leaves the site.'
-      runbook_url: docs/alerts.md#fedwardbudgetnearlyspent
+      runbook_url: docs/reference/alerts.md#fedwardbudgetnearlyspent
 
   - alert: FedwardLedgerBehind
     # If the audit log was restored too, only Prometheus remembers the ledger as it was.
@@ -92,7 +92,7 @@ groups:
     annotations:
       summary: The privacy ledger has lost {{ $value }} entries
       description: The gateway's state was lost or restored from a backup. The spent budget that it reports may be too low.
-      runbook_url: docs/alerts.md#fedwardledgerbehind
+      runbook_url: docs/reference/alerts.md#fedwardledgerbehind
 
   - alert: FedwardSiteCertificateExpiring
     expr: fedward_operator_membership_not_after_timestamp_seconds - time() < 7 * 86400
@@ -101,7 +101,7 @@ groups:
     annotations:
       summary: The site certificate expires in {{ $value | humanizeDuration }}
       description: Renewal is overdue, unless the hub sets a short sites.certificateLife. After expiry the site cannot take part in jobs. If its token expires too, it needs a new invitation.
-      runbook_url: docs/alerts.md#fedwardsitecertificateexpiring
+      runbook_url: docs/reference/alerts.md#fedwardsitecertificateexpiring
 
   - alert: FedwardGatewayCertificateExpiring
     expr: fedward_gateway_certificate_not_after_timestamp_seconds - time() < 7 * 86400
@@ -110,7 +110,7 @@ groups:
     annotations:
       summary: The gateway's certificate expires in {{ $value | humanizeDuration }}
       description: The gateway has not loaded a renewed certificate. After expiry the site cannot take part in jobs.
-      runbook_url: docs/alerts.md#fedwardgatewaycertificateexpiring
+      runbook_url: docs/reference/alerts.md#fedwardgatewaycertificateexpiring
 
   - alert: FedwardGatewayStorageLow
     expr: fedward_gateway_volume_free_bytes / fedward_gateway_volume_size_bytes < 0.1
@@ -119,7 +119,7 @@ groups:
     annotations:
       summary: The gateway volume {{ $labels.volume }} is almost full
       description: '{{ $value | humanizePercentage }} is free. No update leaves the site when the volume is full.'
-      runbook_url: docs/alerts.md#fedwardgatewaystoragelow
+      runbook_url: docs/reference/alerts.md#fedwardgatewaystoragelow
 
   - alert: FedwardPolicyNotReady
     expr: fedward_operator_policy_ready == 0 and on (instance) fedward_operator_build_info{role="site"}
@@ -128,7 +128,7 @@ groups:
     annotations:
       summary: The SitePolicy is not ready
       description: The site has no valid SitePolicy, or several. It admits no jobs, and stops running trainers until that is fixed.
-      runbook_url: docs/alerts.md#fedwardpolicynotready
+      runbook_url: docs/reference/alerts.md#fedwardpolicynotready
 
   - alert: FedwardSiteOperatorStuck
     # Objects of kind Mirror wait while the hub is unreachable: FedwardHubUnreachable covers that.
@@ -142,7 +142,7 @@ groups:
     annotations:
       summary: The site operator does not make progress
       description: An object has waited for more than five minutes, or the caches are incomplete. Running trainers continue.
-      runbook_url: docs/alerts.md#fedwardsiteoperatorstuck
+      runbook_url: docs/reference/alerts.md#fedwardsiteoperatorstuck
 
   - alert: FedwardSiteOperatorMissing
     # Names the site if its gateway is scraped.
@@ -154,7 +154,7 @@ groups:
     annotations:
       summary: The site operator exports no metrics
       description: The operator is down or Prometheus cannot reach it.
-      runbook_url: docs/alerts.md#fedwardsiteoperatormissing
+      runbook_url: docs/reference/alerts.md#fedwardsiteoperatormissing
 
   - alert: FedwardGatewayMissing
     # Names the site if its operator is scraped.
@@ -166,4 +166,4 @@ groups:
     annotations:
       summary: The gateway exports no metrics
       description: The gateway is down or Prometheus cannot reach it. If it is down, no job can exchange models.
-      runbook_url: docs/alerts.md#fedwardgatewaymissing
+      runbook_url: docs/reference/alerts.md#fedwardgatewaymissing

@@ -33,7 +33,7 @@ class Diagnosis:
         lines = [*map(str, self.findings), *(f"not checked: {each}" for each in self.unreadable)]
         lines.append(f"{self.checked} objects checked, {len(self.findings) or 'no'} problems found")
         if self.findings:
-            lines.append("docs/troubleshooting.md explains each reason.")
+            lines.append("docs/reference/troubleshooting.md explains each reason.")
         return "\n".join(lines)
 
 

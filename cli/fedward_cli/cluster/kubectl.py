@@ -49,7 +49,7 @@ class ForbiddenError(ClusterError):
 
     def __init__(self, right: str, message: str) -> None:
         self.right = right
-        advice = "ask the cluster's administrator (for researchers: docs/hub-admin.md#researchers)"
+        advice = "ask the cluster's administrator (for researchers: docs/how-to/hub-admin.md#researchers)"
         super().__init__(f"the right to {right} is missing: {advice}\n{message}")
 
 

@@ -49,7 +49,7 @@ def _of_finding(finding: ObjectProblem) -> Object:
         "reason": finding.reason,
         "message": finding.message,
         "next": finding.command,
-        "see": f"docs/troubleshooting.md#{finding.reason.lower()}",
+        "see": f"docs/reference/troubleshooting.md#{finding.reason.lower()}",
     }
 
 

@@ -92,7 +92,7 @@ def _finding(level: str, problem: Problem, out: Path) -> Document:
         "reason": problem.reason or None,
         "message": problem.detail,
         "next": f"fedward logs {out}",
-        "see": f"docs/troubleshooting.md#{problem.reason.lower()}" if problem.reason else None,
+        "see": f"docs/reference/troubleshooting.md#{problem.reason.lower()}" if problem.reason else None,
     }
 
 

@@ -108,7 +108,7 @@ class SeriesRule(SeriesFilter):
 
 
 class Rules(_Model):
-    """A rules file, as docs/dicom.md describes it. Channels and labels that it omits are derived from the export."""
+    """A rules file (see docs/how-to/dicom.md). Channels and labels that it omits are derived from the export."""
 
     channels: dict[str, SeriesRule] = Field(default_factory=dict)
     labels: dict[str, Texts] | None = None

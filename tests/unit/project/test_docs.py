@@ -1,11 +1,15 @@
 """Every reason has a heading in the documentation, and every link a target."""
 
 import ast
+import functools
 import re
 from pathlib import Path
 
 import pytest
 import yaml
+from hack.releases import RELEASES
+from mkdocs.config import load_config
+from tests import releases
 
 from fedward_operator import reasons as operator_reasons
 from fedward_operator.api.policy import SitePolicySpec
@@ -14,7 +18,7 @@ from fedward_protocol.reasons import Reason
 from fedward_server.state import Phase
 
 ROOT = Path(__file__).resolve().parents[3]
-TROUBLESHOOTING = ROOT / "docs/troubleshooting.md"
+TROUBLESHOOTING = ROOT / "docs/reference/troubleshooting.md"
 PAGES = sorted([ROOT / "README.md", ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
 OPERATOR = ROOT / "operator/fedward_operator"
 SOURCES = [
@@ -66,6 +70,7 @@ def documented_reasons():
     return headings(TROUBLESHOOTING, "###") + re.findall(r"`(\w+)`", " ".join(first_cells))
 
 
+@functools.cache
 def anchors(page):
     """Return the anchors of a page's headings: lower case, no punctuation, a hyphen for a space."""
     given = set()
@@ -75,7 +80,7 @@ def anchors(page):
         while (anchor := f"{slug}-{number}" if number else slug) in given:
             number += 1
         given.add(anchor)
-    return given
+    return given | set(re.findall(r'<a id="([^"]+)">', page.read_text(encoding="utf-8")))
 
 
 def links(page):
@@ -83,6 +88,19 @@ def links(page):
     text = re.sub(r"^```.*?^```|`[^`\n]*`", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
     targets = re.findall(r"\]\(([^)\s]+)\)", text) + re.findall(r'(?:src|href)="([^"]+)"', text)
     yield from (target for target in targets if "://" not in target and not target.startswith("mailto:"))
+
+
+def has_target(link, page):
+    path, _, anchor = link.partition("#")
+    target = (page.parent / path).resolve() if path else page
+    return target.exists() and not (anchor and target.suffix == ".md" and anchor not in anchors(target))
+
+
+def printed_links(tree):
+    """Collect the links to the manual in the command, the charts and the installer of a source tree."""
+    files = [*tree.glob("cli/**/*.py"), *tree.glob("charts/**/*.*"), *tree.glob("scripts/site_server.sh")]
+    text = "\n".join(path.read_text(encoding="utf-8", errors="replace") for path in files if path.is_file())
+    return set(re.findall(r"docs/[\w/-]+\.md(?:#[\w-]+)?", text))
 
 
 def blocks(page):
@@ -104,7 +122,7 @@ def policies():
 
 def test_every_reason_has_a_heading():
     missing = reasons() - set(documented_reasons())
-    assert missing == set(), "give each a heading in docs/troubleshooting.md"
+    assert missing == set(), "give each a heading in docs/reference/troubleshooting.md"
 
 
 def test_the_operator_takes_its_reasons_from_the_list():
@@ -128,13 +146,28 @@ def test_no_reason_has_two_headings():
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_every_link_has_a_target(page):
-    broken = []
-    for link in links(page):
-        path, _, anchor = link.partition("#")
-        target = (page.parent / path).resolve() if path else page
-        if not target.exists() or (anchor and target.suffix == ".md" and anchor not in anchors(target)):
-            broken.append(link)
-    assert broken == []
+    assert [link for link in links(page) if not has_target(link, page)] == []
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_links_in_a_releases_messages_and_charts_still_have_a_target(release):
+    found = printed_links(releases.unpacked(release))
+    assert found
+    assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
+
+
+def test_todays_messages_and_charts_link_to_pages_without_a_detour():
+    found = printed_links(ROOT)
+    assert {link for link in found if link.count("/") == 1 or not has_target(link, ROOT / "README.md")} == set()
+
+
+def test_the_site_redirects_each_address_from_before_the_folders(tmp_path):
+    config = load_config(str(ROOT / "mkdocs.yml"), site_dir=str(tmp_path))
+    config.hooks["scripts/redirects.py"].on_post_build(config)
+
+    for name in {page.stem for page in releases.unpacked("0a8502be").glob("docs/*.md")} - {"index"}:
+        [page] = ROOT.glob(f"docs/*/{name}.md")
+        assert f'"../{page.parent.name}/{name}/" + location.hash' in (tmp_path / name / "index.html").read_text()
 
 
 def test_every_policy_in_the_documentation_is_valid():

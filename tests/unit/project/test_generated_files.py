@@ -8,14 +8,21 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
-METRICS = re.findall(r"^\| `(\w+)` \| (\w+) \| (.*?) \| ", (ROOT / "docs/metrics.md").read_text(), re.MULTILINE)
+METRICS = re.findall(
+    r"^\| `(\w+)` \| (\w+) \| (.*?) \| ", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE
+)
 RESERVED = {"job", "namespace", "pod", "container", "instance", "endpoint", "service", "node"}
 PERSONAL = {"patient", "case", "file", "path", "subject", "study", "series", "user"}
 
 
 @pytest.mark.parametrize(
     ("target", "folder"),
-    [("crds", "charts/common/files/crds"), ("metrics", "docs"), ("reference", "docs/reference"), ("wire", "protocol")],
+    [
+        ("crds", "charts/common/files/crds"),
+        ("metrics", "docs/reference"),
+        ("reference", "docs/reference"),
+        ("wire", "protocol"),
+    ],
 )
 def test_generated_files_are_current(target, folder, tmp_path):
     subprocess.run([sys.executable, ROOT / "scripts/generate.py", target, tmp_path], check=True)

@@ -85,8 +85,8 @@ def commands(tree):
 
 
 def metrics(tree):
-    """Read docs/metrics.md, which each release generates from its code."""
-    page = (tree / "docs/metrics.md").read_text()
+    """Read the page of metrics, which each release generates from its code."""
+    page = "".join(path.read_text() for path in tree.glob("docs/**/metrics.md"))
     for name, kind, labels in re.findall(r"^\| `(fedward_\w+)` \| (\w+) \| (.*?) ?\|", page, re.MULTILINE):
         yield name
         yield from (f"{name}.{each}" for each in (kind, *re.findall(r"`(\w+)`", labels)))
