@@ -18,43 +18,62 @@ nav:
       - From a table to a classifier: tutorials/tutorial-classification.md
       - On a cluster: tutorials/tutorial-cluster.md
   - How-to guides:
-      - Install: how-to/installation.md
-      - Data: how-to/data.md
-      - Label values and colours: how-to/label-values.md
-      - Import DICOM: how-to/dicom.md
-      - Import annotations: how-to/annotations.md
-      - Check and split data: how-to/data-check.md
-      - Jobs: how-to/researcher.md
-      - Classification: how-to/classification.md
-      - Training programs: how-to/training-programs.md
-      - Large models and slow links: how-to/large-models.md
-      - Evaluation: how-to/evaluation.md
-      - Find wrong labels: how-to/wrong-labels.md
-      - Reports: how-to/reports.md
-      - Models at the hospital: how-to/models.md
-      - Predict: how-to/predict.md
-      - Run a hub: how-to/hub-admin.md
-      - Run a site: how-to/hospital-admin.md
-      - One server without Kubernetes: how-to/one-server.md
-      - GPUs: how-to/gpus.md
+      - Install the command: how-to/installation.md
+      - Data:
+          - Prepare your data: how-to/data.md
+          - Check and split data: how-to/data-check.md
+          - Name label values and colours: how-to/label-values.md
+          - Import DICOM: how-to/dicom.md
+          - Import annotations: how-to/annotations.md
+          - Find wrong labels: how-to/wrong-labels.md
+      - Researchers:
+          - Run a job on your machine: how-to/researcher.md
+          - Run a job across hospitals: how-to/cluster-job.md
+          - Classify scans: how-to/classification.md
+          - Federate your own program: how-to/training-programs.md
+          - Train a MONAI bundle: how-to/monai-bundles.md
+          - Start from existing weights: how-to/existing-weights.md
+          - Large models and slow links: how-to/large-models.md
+          - Evaluate a model: how-to/evaluation.md
+          - Read and share a report: how-to/reports.md
+          - Predict: how-to/predict.md
+      - Hospital administrators:
+          - Join a federation: how-to/hospital-admin.md
+          - One server without Kubernetes: how-to/one-server.md
+          - GPUs: how-to/gpus.md
+          - Operate a site: how-to/operate-a-site.md
+          - Use a model at the hospital: how-to/models.md
+      - Data-protection officers:
+          - Review and approve jobs: how-to/approving.md
+          - Withdrawal and retention: how-to/retention.md
+      - Hub administrators:
+          - Build the images: how-to/images.md
+          - Run a hub: how-to/hub-admin.md
+          - Add or remove a hospital: how-to/add-a-hospital.md
+          - Back up and restore the hub: how-to/back-up-the-hub.md
       - Upgrade: how-to/upgrading.md
-      - Images: how-to/images.md
-      - Review and approve jobs: how-to/approving.md
-      - Withdrawal and retention: how-to/retention.md
-      - Code and tests: how-to/contributor.md
+      - Contribute: how-to/contributor.md
   - Explanations:
+      - A round of training: explanation/round.md
       - Automatic configuration: explanation/configuration.md
       - Several jobs: explanation/queue.md
+      - Architecture: explanation/architecture.md
       - Threat model: explanation/threat-model.md
       - Privacy: explanation/privacy.md
-      - Architecture: explanation/architecture.md
   - Reference:
-      - Segmentation: reference/segmentation.md
-      - Dashboards and alerts: reference/alerts.md
-      - Troubleshooting: reference/troubleshooting.md
       - Glossary: reference/glossary.md
-      - Custom resources: reference/resources.md
       - Commands: reference/commands.md
+      - Custom resources: reference/resources.md
       - Python API: reference/python.md
-      - Metrics: reference/metrics.md
+      - Layouts and dataset.json: reference/data-sets.md
+      - Warnings of the data check: reference/data-warnings.md
+      - DICOM series: reference/dicom-series.md
+      - Configuration rules: reference/configuration-rules.md
+      - Segmentation: reference/segmentation.md
+      - Classification: reference/classifier.md
+      - The check of labels: reference/label-check.md
+      - Statistical methods: reference/statistical-methods.md
       - Benchmarks: reference/benchmarks.md
+      - Dashboards and alerts: reference/alerts.md
+      - Metrics: reference/metrics.md
+      - Troubleshooting: reference/troubleshooting.md
