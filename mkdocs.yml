@@ -55,6 +55,7 @@ nav:
       - Contribute: how-to/contributor.md
   - Explanations:
       - A round of training: explanation/round.md
+      - Patients and splits: explanation/patients-and-splits.md
       - Automatic configuration: explanation/configuration.md
       - Several jobs: explanation/queue.md
       - Architecture: explanation/architecture.md
