@@ -135,6 +135,9 @@ class History:
         hospital.gateway.filter_seconds.observe(0.2)
         self.classifier.start().train(*auc(0.2, 0.3, 0.7))
         with trainer.attending():
+            trainer.show_progress(progress)
+            self._scrape("training begins")
+            trainer.show_progress(progress)
             self._scrape("training")
 
     def _restart(self) -> None:

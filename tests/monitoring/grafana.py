@@ -38,16 +38,17 @@ class Dashboard:
         found = [(target, series) for target in panel["targets"] for series in self.query(target)]
         if panel["type"] == "table":
             return _table(panel, found)
+        shows_names = panel.get("options", {}).get("textMode") == "name"
         if not found:
-            return defaults["noValue"]
+            return "" if shows_names else defaults["noValue"]
         shown = {}
         for target, series in found:
             legend = target["legendFormat"].replace("__auto", "")
             name = re.sub(r"\{\{(\w+)\}\}", lambda label, labels=series.labels: labels.get(label[1], ""), legend)
             values = [_mapped(value, defaults.get("mappings", ())) for value in series.values]
             shown[name] = values[-1] if target["instant"] else values
-        if panel.get("options", {}).get("textMode") == "name":
-            return list(shown)
+        if shows_names:
+            return defaults["noValue"] if list(shown) == [defaults["noValue"]] else list(shown)
         return shown[""] if list(shown) == [""] else shown
 
     def query(self, target: Mapping[str, Any]) -> list[Series]:
@@ -82,7 +83,7 @@ def _mapped(value: Shown, mappings: Any) -> Shown:
             if key in options:
                 return options[key]["text"]
         elif mapping["type"] == "special":
-            if math.isnan(value):
+            if options["match"] != "null" and math.isnan(value):
                 return options["result"]["text"]
         elif (options["from"] or 0) <= value <= (options["to"] or 0):  # older Grafanas compare null as 0
             return options["result"]["text"]

@@ -134,3 +134,40 @@ tests:
     exp_samples:
     - {value: 1, labels: '{alertname="FedwardBudgetNearlySpent",dataset="unbounded"}'}
     - {value: 1, labels: '{alertname="FedwardBudgetNearlySpent",dataset="no-operator"}'}
+
+- name: a trainer that trains less than half of the time
+  interval: 1m
+  input_series:
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="slow-link",stage="train"}', values: 0+20x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="slow-link",stage="submit"}', values: 0+30x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="slow-link",stage="wait"}', values: 0+10x200}
+  - {series: 'fedward_trainer_cases_total{job_name="slow-link"}', values: 0+8x200}
+  - {series: 'fedward_gateway_attending{job_name="slow-link"}', values: 1x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="busy",stage="train"}', values: 0+35x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="busy",stage="submit"}', values: 0+20x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="busy",stage="wait"}', values: 0+5x200}
+  - {series: 'fedward_trainer_cases_total{job_name="busy"}', values: 0+8x200}
+  - {series: 'fedward_gateway_attending{job_name="busy"}', values: 1x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="silent",stage="train"}', values: 0+0x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="silent",stage="submit"}', values: 0+30x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="silent",stage="wait"}', values: 0+30x200}
+  - {series: 'fedward_trainer_cases_total{job_name="silent"}', values: 0+0x200}
+  - {series: 'fedward_gateway_attending{job_name="silent"}', values: 1x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="ended",stage="train"}', values: 0+20x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="ended",stage="submit"}', values: 0+30x200}
+  - {series: 'fedward_trainer_stage_seconds_total{job_name="ended",stage="wait"}', values: 0+10x200}
+  - {series: 'fedward_trainer_cases_total{job_name="ended"}', values: 0+8x200}
+  - {series: 'fedward_gateway_attending{job_name="ended"}', values: 1x100 0x100}
+  promql_expr_test:
+  - {expr: 'ALERTS{alertname="FedwardTrainerMostlyIdle"}', eval_time: 90m}
+  alert_rule_test:
+  - alertname: FedwardTrainerMostlyIdle
+    eval_time: 130m
+    exp_alerts:
+    - exp_labels: {job_name: slow-link, stage: submit, severity: warning}
+      exp_annotations:
+        summary: The trainer of /slow-link trains less than half of the time
+        description: >-
+          In the last two hours, 50% of the time went to transfers. Raise the policy's bandwidth, or ask the researcher
+          for transport.encoding int8 or more training.localSteps.
+        runbook_url: docs/reference/alerts.md#fedwardtrainermostlyidle

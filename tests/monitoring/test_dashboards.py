@@ -194,3 +194,14 @@ def test_gpus_are_shown_while_a_trainer_is_connected(history):
     memory = {name: set(values) for name, values in site["GPU memory"].items()}
     assert memory == {"research/brain used": {6}, "research/brain size": {8}}
     assert set(history.open("job", "ended", **BRAIN)["GPU utilisation"]["north"]) == {0.75}
+
+
+def test_a_site_shows_where_its_time_goes(history):
+    shares = {stage: values[-1] for stage, values in history.open("site", "training")["Where the time goes"].items()}
+    assert shares == pytest.approx({"train": 0.75, "load": 0.25})
+
+
+def test_versions_are_shown_while_they_are_scraped(history):
+    site = history.open("site", "training")
+    job = history.open("job", "training", **BRAIN)
+    assert site["Gateway version"] == site["Operator version"] == job["Version"] not in NO_DATA

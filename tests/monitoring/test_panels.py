@@ -14,6 +14,11 @@ def test_states_have_their_colours_and_a_single_bar_has_its_name(path):
         defaults = panel.get("fieldConfig", {}).get("defaults")
         if panel["type"] == "state-timeline":
             assert defaults["color"]["mode"] == "fixed", "thresholds would override the value mappings"
+            assert panel["options"]["legend"]["showLegend"]
+            assert panel["options"]["showValue"] != "never"
+        if panel["type"] in ("stat", "bargauge"):
+            neutral = {"match": "null", "result": {"color": "text", "text": defaults["noValue"]}}
+            assert neutral in [each["options"] for each in defaults["mappings"]], "no data must not look good or bad"
         if panel["type"] == "bargauge":
             labels = re.findall(r"\{\{(\w+)\}\}", panel["targets"][0]["legendFormat"])
             assert re.findall(r"__field\.labels\.(\w+)", defaults["displayName"]) == labels

@@ -42,8 +42,32 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} mostly waits for data
-      description: It waits for {{ $value | humanizePercentage }} of its training time. Give it more cores or a faster disk.
+      description: It waits for {{ $value | humanizePercentage }} of its training time. If its log warns of the cache, raise stateVolume.size. Otherwise give it more cores or a faster disk.
       runbook_url: docs/reference/alerts.md#fedwardtrainerwaitsfordata
+
+  - alert: FedwardTrainerMostlyIdle
+    # A program that reports no cases does not report its stages either. The label stage names the largest other part.
+    # Instead of `for`, which would start again whenever that label changes, most of the window must have been observed.
+    expr: |-
+      topk by (job_namespace, job_name, site) (1,
+        sum by (job_namespace, job_name, site, stage) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
+      )
+        and on (job_namespace, job_name, site)
+          sum by (job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total{stage!="train"}[2h]))
+            / (sum by (job_namespace, job_name, site) (rate(fedward_trainer_stage_seconds_total[2h])) > 0.9) > 0.5
+        and on (job_namespace, job_name, site) increase(fedward_trainer_cases_total[2h]) > 0
+        and on (job_namespace, job_name, site) fedward_gateway_attending == 1
+    labels: {severity: warning}
+    annotations:
+      summary: The trainer of {{ $labels.job_namespace }}/{{ $labels.job_name }} trains less than half of the time
+      description: >-
+        In the last two hours, {{ $value | humanizePercentage }} of the time went to
+        {{ if eq $labels.stage "load" }}loading scans. If the trainer's log warns of the cache, raise stateVolume.size, and otherwise limits.cpu.
+        {{- else if eq $labels.stage "evaluate" }}scoring. Raise limits.cpu and limits.memory, or ask the researcher to raise evaluation.every.
+        {{- else if eq $labels.stage "wait" }}waiting for the hub and other sites. Ask the researcher to look at the slowest site.
+        {{- else }}transfers. Raise the policy's bandwidth, or ask the researcher for transport.encoding int8 or more training.localSteps.
+        {{- end }}
+      runbook_url: docs/reference/alerts.md#fedwardtrainermostlyidle
 
   - alert: FedwardTrainerNodeUnreachable
     expr: max by (job_namespace, job_name, site) (fedward_operator_site_job_state{state="NodeUnreachable"}) == 1

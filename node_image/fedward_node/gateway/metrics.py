@@ -84,6 +84,12 @@ class Metrics:
         )
         self.round = gauge("trainer_round", "Round that the trainer works for, or did last", *JOB)
         self.stage = gauge("trainer_stage", "1 for the stage that the trainer is in", *JOB, "stage")
+        self.stage_seconds = counter(
+            "trainer_stage_seconds_total",
+            "Time of a connected trainer by stage; load is training's wait for data",
+            *JOB,
+            "stage",
+        )
         self.progress = gauge("trainer_progress_ratio", "Part of the stage that is done", *JOB)
         self.loss = gauge("trainer_loss", "Training loss of the last step", *JOB)
         self.metric = gauge("trainer_metric", "Mean over the site's held-out cases", *JOB, "metric")
@@ -216,6 +222,7 @@ class JobMetrics:
         self._seen_at = metrics.now()
         self._metric_names: frozenset[str] = frozenset()
         self._cases = 0
+        self._last_stage: tuple[str, float] | None = None
         self.streams = 0
         self.score = ""
         self.most_metrics = MOST_METRICS
@@ -239,6 +246,7 @@ class JobMetrics:
             yield
         finally:
             self.streams -= 1
+            self._last_stage = None
 
     @contextmanager
     def relayed(self) -> Iterator[None]:
@@ -257,6 +265,7 @@ class JobMetrics:
         if math.isfinite(progress.loss):
             metrics.loss.labels(*key).set(progress.loss)
         throughput = egress.throughput(progress.throughput)
+        self._count_time(progress.stage, throughput.data_wait_ratio)
         if throughput.cases:
             # A restarted trainer counts from 0.
             metrics.cases.labels(*key).inc(
@@ -277,6 +286,17 @@ class JobMetrics:
                 gauge.labels(*key).set(measured[name])
             else:
                 gauge.remove_by_labels(dict(zip(JOB, key, strict=True)))
+
+    def _count_time(self, stage: str, data_wait_ratio: float) -> None:
+        """Add the time since the last report to its stage. Trainers report a new stage at once, and with heartbeats."""
+        now = self._metrics.now()
+        before, since = self._last_stage or (stage, now)
+        self._last_stage = (stage, now)
+        seconds = max(0.0, now - since)
+        if before == "train":
+            self._metrics.stage_seconds.labels(*self._key, "load").inc(seconds * data_wait_ratio)
+            seconds *= 1 - data_wait_ratio
+        self._metrics.stage_seconds.labels(*self._key, before).inc(seconds)
 
     def show_evaluation(self, metrics: Mapping[str, pb.MeanMetric]) -> None:
         """Show the means of an evaluation that leaves, for the first 64 names that the job has used."""
