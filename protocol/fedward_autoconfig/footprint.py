@@ -72,6 +72,11 @@ def checking_bytes(scan: ScanSize, channels: int) -> int:
     return scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE + _MEASURING)
 
 
+def scoring_bytes(voxels: int) -> int:
+    """Return the memory for comparing the prediction for a scan with its labels."""
+    return _SCORING * voxels
+
+
 def classification_footprint(scan: ScanSize, plan: Plan) -> Footprint:
     """Return the memory for turning a scan into a classifier's pictures. Disk and time are not estimated."""
     return Footprint(scan.voxels * (_IMAGE * len(plan.data.modalities) + _BESIDE_IMAGE))
@@ -87,7 +92,7 @@ def segmentation_footprint(scan: ScanSize, plan: Plan, nonzero_fraction: float =
     held = scan.voxels * (_IMAGE * channels + _BESIDE_IMAGE) + written * prepared_voxel
     return Footprint(
         preparing=held + _AT_ONCE * min(max(scan.voxels, resampled), MOST_VOXELS_AT_ONCE),
-        scoring=_SCORING * scan.voxels,
+        scoring=scoring_bytes(scan.voxels),
         disk=kept * prepared_voxel,
         cpu_s=channels * (_READING_S * scan.voxels + _WRITING_S * written),
     )

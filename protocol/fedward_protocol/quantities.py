@@ -8,6 +8,7 @@ from decimal import Decimal
 
 MEMORY_BYTES = "FEDWARD_MEMORY_BYTES"
 CACHE_BYTES = "FEDWARD_CACHE_BYTES"
+CACHE_OVERFLOW_BYTES = "FEDWARD_CACHE_OVERFLOW_BYTES"
 GPUS = "FEDWARD_GPUS"
 PROCESSES = "FEDWARD_PROCESSES"
 FRESH_PODS = "FEDWARD_FRESH_PODS"
@@ -20,7 +21,14 @@ _UNITS = {
 }
 _SIZE = (r"[0-9]+|[0-9]+(\.[0-9]+)?(k|Ki|[MGT]i?)", "a number of bytes, or a size such as 500M, 8G or 8Gi")
 _COUNT = (r"[0-9]+", "a whole number")
-_VARIABLES = {MEMORY_BYTES: _SIZE, CACHE_BYTES: _SIZE, GPUS: _COUNT, PROCESSES: _COUNT, FRESH_PODS: _COUNT}
+_VARIABLES = {
+    MEMORY_BYTES: _SIZE,
+    CACHE_BYTES: _SIZE,
+    CACHE_OVERFLOW_BYTES: _SIZE,
+    GPUS: _COUNT,
+    PROCESSES: _COUNT,
+    FRESH_PODS: _COUNT,
+}
 
 
 def parse_quantity(text: str) -> Decimal:

@@ -39,6 +39,13 @@ class Ballot:
         if truth.any():  # of other cases the rule cannot change the Dice
             self._voters[region].add(object() if self.patient is None else self.patient)
 
+    def merge(self, case: Ballot) -> None:
+        """Add the ballot of a single case of `patient`, which another thread may have filled in."""
+        for region, gain in case.gains.items():
+            self.gains[region] += gain
+            if case._voters[region]:
+                self._voters[region].add(object() if self.patient is None else self.patient)
+
     def votes(self) -> list[float]:
         """Return the site's vote on each region; it abstains where the rule changes nothing.
 

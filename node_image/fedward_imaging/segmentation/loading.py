@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import math
+import shutil
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from typing import Any
 
 import torch
 from torch.utils.data import DataLoader
@@ -25,6 +29,11 @@ _GROUP_BYTES = 2**24
 """Small crops are loaded and augmented together up to this size; a large batch in one piece would fill /dev/shm."""
 _MOST_WORKERS = 32
 """A pod without a CPU limit sees all cores of its node."""
+_SHARED_MEMORY = "/dev/shm"  # noqa: S108 - only its free space is read
+_LONGEST_CROP_S = 600
+"""A worker that needs longer for each of its crops counts as hanging, even if it has to prepare their scans."""
+
+_log = logging.getLogger(__name__)
 
 
 def sampler_of(cases: Sequence[Item], plan: Plan) -> Sampler:
@@ -34,7 +43,7 @@ def sampler_of(cases: Sequence[Item], plan: Plan) -> Sampler:
 
 
 def worker_count(device: torch.device) -> int:
-    """Return the processes that load for a GPU: all cores but one. On a CPU, they would only slow the training."""
+    """Return the workers that load or score for a GPU: all cores but one. On a CPU, they would only slow it."""
     return min(max(1, torch.get_num_threads() - 1), _MOST_WORKERS) if device.type == "cuda" else 0
 
 
@@ -60,7 +69,10 @@ def load_batches(
     crop_bytes = 4 * (len(plan.data.modalities) + 1) * sampler.expected_voxels()
     size = max(1, min(plan.training.batch_size, _GROUP_BYTES // crop_bytes))
     groups = [batch[start : start + size] for batch in batches for start in range(0, len(batch), size)]
-    room = _PREFETCHED_BYTES // (size * crop_bytes)
+    shared_bytes = _shared_bytes()
+    room = shared_bytes // (size * crop_bytes)
+    if room < workers and shared_bytes < _PREFETCHED_BYTES / 2:
+        _warn_of_shared_memory()
     workers = min(workers, room)
     if workers and (nbytes := loading_bytes(cases)):  # each prepares the cases that are not in the cache
         workers = min(workers, max(1, memory_budget() // nbytes))
@@ -70,17 +82,63 @@ def load_batches(
         batch_size=None,
         sampler=groups,
         num_workers=workers,
-        collate_fn=_unchanged,
+        collate_fn=_shared if workers else _unchanged,
+        timeout=size * _LONGEST_CROP_S if workers else 0,
         prefetch_factor=ahead,
         pin_memory=device.type == "cuda",
     )
-    loaded = iter(loader)  # draws from torch's generator, so it must come before an epoch is seeded
+    # `iter` draws from torch's generator, so it must come before an epoch is seeded.
+    loaded = _completed(iter(loader), sampler, groups)
     # DP-SGD takes one patient at a time, so its batch may be far larger than the GPU's memory.
     groups_at_once = 1 if plan.training.differential_privacy else math.ceil(plan.training.batch_size / size)
     copied = copy_ahead(((each, each.tensors()) for each in _timed(loaded, waits)), device, groups_at_once)
     crops = (crop for each, tensors in copied for crop in augment(each.with_tensors(tensors), sampler.patch, device))
     for batch in batches:
         yield itertools.islice(crops, len(batch))
+
+
+def _shared_bytes() -> int:
+    """Return what the workers may hold in shared memory. Half of it stays free, because crops differ in size."""
+    try:
+        return min(_PREFETCHED_BYTES, shutil.disk_usage(_SHARED_MEMORY).free // 2)
+    except OSError:  # only Linux has that folder
+        return _PREFETCHED_BYTES
+
+
+@cache  # once, and not in every round
+def _warn_of_shared_memory() -> None:
+    _log.warning(
+        "%s is too small for the processes that load scans, so the GPU may wait for data; give it 2 GiB for each "
+        "site, as with docker run --shm-size=2g, or raise limits.memory in the site's policy",
+        _SHARED_MEMORY,
+    )
+
+
+def _shared(samples: Any) -> Any:
+    """Move a worker's `Samples` into shared memory, or return None if it is full.
+
+    Otherwise a thread of the worker's queue would move them. It drops them after an error, and training would hang.
+    """
+    try:
+        return samples.with_tensors([each.share_memory_() for each in samples.tensors()])
+    except RuntimeError:
+        return None
+
+
+def _completed(
+    loaded: Iterator[Samples | None], sampler: Sampler, groups: Sequence[Sequence[Index]]
+) -> Iterator[Samples]:
+    """Yield the samples of each group. Once shared memory has been full, this process loads the rest itself."""
+    done = 0
+    for samples in loaded:
+        if samples is None:
+            _warn_of_shared_memory()
+            break
+        done += 1
+        yield samples
+    del loaded  # ends the workers
+    for group in groups[done:]:
+        yield sampler[group]
 
 
 def _unchanged(samples: object) -> object:

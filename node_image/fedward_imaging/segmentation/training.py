@@ -32,6 +32,8 @@ from fedward_protocol.plan.model import MOBILENET_UNET, RESNET_UNET
 
 SAVE_EVERY_S = 10.0
 """A checkpoint is written after an epoch, but no more often than this."""
+_SMALL_NETWORK = 2_500_000
+"""A network with more parameters is saved less often in proportion, so that the disk gets about 3 MB a second."""
 _ROUNDS_WITH_OWN_STATISTICS = {RESNET_UNET: 0.3, MOBILENET_UNET: 0.5}
 """As a share of all rounds. With fixed statistics, a MobileNet is stable only once the learning rate has fallen."""
 _DECODER_RATE = 2
@@ -80,8 +82,12 @@ def train(
     Raises:
         RefusedError: TRAINING_FAILED if the loss is no longer finite; never with differential privacy.
     """
-    with _fastest_layout(network):
-        _train(network, cases, plan, task, checkpoint, private, precision or Precision.of(network, plan.training))
+    precision = precision or Precision.of(network, plan.training)
+    try:
+        with _fastest_layout(network):
+            _train(network, cases, plan, task, checkpoint, private, precision)
+    finally:
+        checkpoint.wait()
 
 
 def try_step(network: torch.nn.Module, plan: Plan) -> None:
@@ -151,6 +157,7 @@ def _train(
     start_training(network, plan.model)
     if _has_fixed_statistics(plan, task):
         fix_statistics(network)
+    save_every_s = SAVE_EVERY_S * max(1, sum(each.numel() for each in network.parameters()) / _SMALL_NETWORK)
     saved_at = time.monotonic()
     waits: list[float] = []
     remaining = list(itertools.islice(batches, done, total))
@@ -174,8 +181,8 @@ def _train(
         reported = size if private else len(batch)  # a Poisson sample's size is secret
         task.progress(done / total, loss=loss, cases=reported, data_wait=sum(waits), amp_scale=precision.loss_scale())
         waits.clear()
-        if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= SAVE_EVERY_S:
-            checkpoint.save(steps=done, skipped=skipped, loss=loss_sum, **stepper.state())
+        if done % steps_per_epoch == 0 and done < total and time.monotonic() - saved_at >= save_every_s:
+            checkpoint.save_in_background(steps=done, skipped=skipped, loss=loss_sum, **stepper.state())
             saved_at = time.monotonic()
     checkpoint.state.update(steps=done, skipped=skipped, loss=loss_sum)
 

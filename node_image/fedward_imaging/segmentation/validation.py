@@ -5,6 +5,9 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from itertools import takewhile
 from typing import Any
 
 import numpy as np
@@ -21,6 +24,8 @@ from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_p
 from fedward_imaging.segmentation.confidence import ConfidenceTally
 from fedward_imaging.segmentation.excess import Excess
 from fedward_imaging.segmentation.inference import Segmentation, postprocess, predict, segment_without_postprocessing
+from fedward_imaging.segmentation.loading import worker_count
+from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.scores import Mask, score_regions
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import VALIDATION_PROFILE
@@ -63,29 +68,29 @@ def score_cases(
     is_test: bool = False,
     ballot: Ballot | None = None,
     tally: ConfidenceTally | None = None,
+    threads: int | None = None,
 ) -> fedward.Scores:
-    """Return the metrics of each case; `names` has its name and its patient. Ballot and tally receive each case."""
+    """Return the metrics of each case; `names` has its name and its patient. Ballot and tally receive each case.
+
+    `threads` compute the metrics while the network predicts the next case; by default only beside a GPU. The results
+    do not depend on their number.
+    """
     evaluation = plan.evaluation
     if is_test and evaluation.surface_tolerance is None:
         evaluation = evaluation.model_copy(update={"surface_tolerance": _TEST_TOLERANCE_MM})
         plan = plan.model_copy(update={"evaluation": evaluation})
+    if threads is None:
+        threads = worker_count(next(network.parameters()).device)
+    wanted = takewhile(lambda _: not task.stopped, zip(cases, names, strict=True))
+    work = (_predict_case(network, item(), plan, votes=ballot is not None) for item, _ in wanted)
     rows = []
-    for item, (_, patient) in zip(cases, names, strict=True):
-        if task.stopped:
-            break
+    for number, measured in enumerate(overlapped(work, threads)):
+        _, patient = names[number]
         if ballot:
             ballot.patient = patient
         if tally:
             tally.patient = patient
-        case = item()
-        try:
-            rows.append(score_case(network, case, plan, ballot, tally))
-        except RefusedError as refused:
-            if evaluation.noise is None or refused.reason is not Reason.TRAINING_FAILED:
-                raise
-            # A chosen model could overflow for one patient only, whom an error would then reveal.
-            _log.warning("a case has no score: %s", refused)
-            rows.append({})
+        rows.append(measured.add_to(ballot, tally) if measured else {})
         task.progress(len(rows) / len(cases), stage="evaluate")
     possible = _possible_metrics(plan)
     values = {name: [row.get(name, math.nan) for row in rows] for name in possible if any(name in row for row in rows)}
@@ -114,18 +119,51 @@ def score_case(
 ) -> dict[str, float]:
     """Return the metrics of a prepared case, and add it to the ballot on post-processing and to the tally."""
     found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
+    return _measure(network, case, found, plan, votes=ballot is not None).add_to(ballot, tally)
+
+
+@dataclass(frozen=True, slots=True)
+class _Measured:
+    """The results of one case. They share nothing with other cases, so that any thread can compute them."""
+
+    scores: dict[str, float]
+    confidences: dict[str, float]
+    ballot: Ballot
+
+    def add_to(self, ballot: Ballot | None, tally: ConfidenceTally | None) -> dict[str, float]:
+        """Add the case to the site's ballot and tally, and return all of its metrics."""
+        if ballot:
+            ballot.merge(self.ballot)
+        return self.scores | (tally.add(self.confidences, self.scores) if tally else {})
+
+
+def _predict_case(network: torch.nn.Module, case: dict[str, Any], plan: Plan, *, votes: bool) -> Work[_Measured | None]:
+    """Do the device's part of scoring a case, and return the rest."""
+    try:
+        found = segment_without_postprocessing(network, case["image"], case["origin"], plan)
+    except RefusedError as refused:
+        if plan.evaluation.noise is None or refused.reason is not Reason.TRAINING_FAILED:
+            raise
+        # A chosen model could overflow for one patient only, whom an error would then reveal.
+        _log.warning("a case has no score: %s", refused)
+        return lambda: None, 0
+    return partial(_measure, network, case, found, plan, votes=votes), math.prod(case["origin"].shape)
+
+
+def _measure(
+    network: torch.nn.Module, case: dict[str, Any], found: Segmentation, plan: Plan, *, votes: bool
+) -> _Measured:
+    ballot = Ballot(plan, patients=1)
     truth = original_parts(case)
     parts = case["parts"].numpy()
     for index, region in enumerate(region_names(plan.data)):
-        if ballot and region in ballot.gains:
+        if votes and region in ballot.gains:
             is_known = ~_voxels(truth, parts[:, index] == UNKNOWN)
             ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
     postprocess(found, network, plan)
     excess = Excess()
     scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess) | excess.shares()
-    if tally:
-        scores |= tally.add(found.confidences(region_names(plan.data)), scores)
-    return scores
+    return _Measured(scores, found.confidences(region_names(plan.data)), ballot)
 
 
 def score_segmentation(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import mmap
 import os
 import shutil
@@ -15,15 +16,19 @@ from typing import Any
 
 from fedward_imaging.memory import available_memory
 from fedward_imaging.training.case_files import Arrays, lasting_folder, map_arrays, open_case, write_arrays, write_case
-from fedward_protocol.quantities import CACHE_BYTES, read_variable
+from fedward_protocol.quantities import CACHE_BYTES, CACHE_OVERFLOW_BYTES, read_variable
 
 __all__ = ["LIMIT", "Arrays", "Cache", "available_memory", "is_cached"]
 
 LIMIT = CACHE_BYTES
 """Environment variable with the most bytes on disk, for volumes whose limit the file system does not show."""
+OVERFLOW_FOLDER = "FEDWARD_CACHE_OVERFLOW_FOLDER"
+"""Environment variable with a folder on a second disk, for the cases that exceed the state volume."""
 _EVICTION_SHARE = 0.2
 """The share of a disk that stays free in a pod; a kubelet evicts pods below 15 %."""
 _MEMORY_SHARE = 0.25
+_ROOM_PER_BYTE = 2.2
+"""The cache takes half of a volume, of which the file system needs a part."""
 _ENDING = ".case"
 
 _log = logging.getLogger(__name__)
@@ -34,13 +39,49 @@ def is_cached(position: int, rate: float) -> bool:
     return int((position + 1) * rate) > int(position * rate)
 
 
+class _Disk:
+    """The cache's room on one disk, and its file without a name there.
+
+    Attributes:
+        used: the bytes that the cache has on this disk.
+    """
+
+    def __init__(self, folder: Path, limit: int | None, used: int = 0) -> None:
+        self.used = used
+        self._folder = folder
+        self._file = tempfile.TemporaryFile(dir=folder, buffering=0)  # noqa: SIM115 - as long as its cases live
+        weakref.finalize(self, self._file.close)
+        self._end = 0
+        disk = shutil.disk_usage(folder)
+        self._limit = disk.total if limit is None else limit
+        self._spared = max((disk.free + used) / 2, _EVICTION_SHARE * disk.total if _is_pod() else 0)
+
+    def has_room(self, nbytes: int) -> bool:
+        return shutil.disk_usage(self._folder).free - nbytes >= self._spared and self.used + nbytes <= self._limit
+
+    def append(self, arrays: Arrays) -> Callable[[], Arrays]:
+        start = self._end + -self._end % mmap.ALLOCATIONGRANULARITY
+        places, length = write_arrays(self._file, start, arrays)
+        self.used += start + length - self._end
+        self._end = start + length
+        return lambda: map_arrays(self._file, start, length, places)
+
+    def stop_writing(self) -> None:
+        self._limit = 0
+        self._file.truncate(self._end)
+
+
+def _is_pod() -> bool:
+    return bool(os.environ.get("KUBERNETES_SERVICE_HOST"))
+
+
 class Cache:
     """Arrays in one file without a name, so that no patient data stays behind, however the process ends.
 
     Only on a state volume does a case with a key get a file of its own, which outlasts the process.
 
-    It takes at most half of the free space, then a quarter of the available memory. What is free is read for each case,
-    because the sites of a local run share both.
+    It takes at most half of the free space, then the same in `OVERFLOW_FOLDER`, then a quarter of the available memory.
+    What is free is read for each case, because the sites of a local run share it.
 
     Args:
         folder: on the disk to use; None for that of temporary files.
@@ -51,17 +92,13 @@ class Cache:
         if self._lasting:
             self._lasting.mkdir(parents=True, exist_ok=True)
         self._folder = self._lasting or folder or Path(tempfile.gettempdir())
-        self._file = tempfile.TemporaryFile(dir=self._folder, buffering=0)  # noqa: SIM115 - as long as its cases live
-        weakref.finalize(self, self._file.close)
         self._lock = threading.Lock()
-        self._end = 0
         self._sizes = {path.stem: path.stat().st_size for path in self._folder.glob(f"*{_ENDING}") if self._lasting}
-        self._on_disk = sum(self._sizes.values())
-        disk = shutil.disk_usage(self._folder)
-        limit = read_variable(LIMIT)
-        self._most_on_disk = disk.total if limit is None else limit
-        is_pod = bool(os.environ.get("KUBERNETES_SERVICE_HOST"))
-        self._spared_space = max((disk.free + self._on_disk) / 2, _EVICTION_SHARE * disk.total if is_pod else 0)
+        self._disk = _Disk(self._folder, read_variable(LIMIT), sum(self._sizes.values()))
+        self._disks = [self._disk]
+        if overflow := os.environ.get(OVERFLOW_FOLDER):
+            self._disks.append(_Disk(Path(overflow), read_variable(CACHE_OVERFLOW_BYTES)))
+        self._not_on_disk = 0
         memory = available_memory()
         self._memory_left = _MEMORY_SHARE * memory
         self._spared_memory = memory / 2
@@ -76,18 +113,27 @@ class Cache:
         """Store arrays and return what reads them; None if there is no room. `find` returns the facts by the key."""
         nbytes = sum(each.nbytes for each in arrays.values())
         with self._lock:
-            has_space = shutil.disk_usage(self._folder).free - nbytes >= self._spared_space
-            if has_space and self._on_disk + nbytes <= self._most_on_disk:
+            for disk in (each for each in self._disks if each.has_room(nbytes)):
+                lasts = key and self._lasting and disk is self._disk
                 try:
-                    return self._write_case(arrays, key, facts or {}) if key and self._lasting else self._write(arrays)
+                    return self._write_case(arrays, key, facts or {}) if lasts else disk.append(arrays)
                 except OSError as error:  # a quota, for instance
-                    _log.warning("no more cases are cached on disk: %s", error.strerror)
-                    self._most_on_disk = 0
-                    self._file.truncate(self._end)
+                    _log.warning("no more cases are cached on this disk: %s", error.strerror)
+                    disk.stop_writing()
+            self._not_on_disk += nbytes
             if nbytes <= self._memory_left and available_memory() >= self._spared_memory:
                 self._memory_left -= nbytes
                 return lambda: arrays
         return None
+
+    def remedy(self) -> str:
+        """Return how to make room on disk for all cases so far."""
+        nbytes = self._not_on_disk + sum(disk.used for disk in self._disks)
+        gib = math.ceil(_ROOM_PER_BYTE * nbytes / 2**30)
+        if _is_pod():
+            return f"set stateVolume.size in the site's policy to {gib}Gi; a claim that exists keeps its size"
+        limit = "" if read_variable(LIMIT) is None else f", and raise {LIMIT}"
+        return f"provide {gib} GiB of free space in {self._folder}{limit}"
 
     def find(self, key: str) -> tuple[Callable[[], Arrays], dict[str, Any]] | None:
         """Return what reads the arrays of an earlier process, and their facts. A damaged file is deleted."""
@@ -109,17 +155,10 @@ class Cache:
     def _delete(self, key: str) -> None:
         with self._lock:
             self._path(key).unlink(missing_ok=True)
-            self._on_disk -= self._sizes.pop(key, 0)
+            self._disk.used -= self._sizes.pop(key, 0)
 
     def _write_case(self, arrays: Arrays, key: str, facts: Mapping[str, Any]) -> Callable[[], Arrays]:
         read = write_case(self._path(key), arrays, facts)
         self._sizes[key] = self._path(key).stat().st_size
-        self._on_disk += self._sizes[key]
+        self._disk.used += self._sizes[key]
         return read
-
-    def _write(self, arrays: Arrays) -> Callable[[], Arrays]:
-        start = self._end + -self._end % mmap.ALLOCATIONGRANULARITY
-        places, length = write_arrays(self._file, start, arrays)
-        self._on_disk += start + length - self._end
-        self._end = start + length
-        return lambda: map_arrays(self._file, start, length, places)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import pickle
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +27,7 @@ class Checkpoint:
 
     def __init__(self, path: Path, key: str) -> None:
         self._path = path
+        self._writing: Future[None] | None = None
         self.state: dict[str, Any] = {"key": key}
         try:
             state = torch.load(path, map_location="cpu", weights_only=True, mmap=True)
@@ -36,6 +40,47 @@ class Checkpoint:
 
     def save(self, **state: Any) -> None:
         """Add to the state and write it atomically."""
+        self.wait()
         self.state |= state
+        self._write(self.state)
+
+    def save_in_background(self, **state: Any) -> None:
+        """Add a copy to the state, and write it while training changes the original. Call `wait` in the end."""
+        self.wait()
+        for name in state:  # so that two copies are never held at once
+            self.state.pop(name, None)
+        self.state |= _copy_to_cpu(state)
+        thread = ThreadPoolExecutor(1)
+        self._writing = thread.submit(self._write, dict(self.state))
+        thread.shutdown(wait=False)
+
+    def wait(self) -> None:
+        """Wait until the state is on disk, and raise the error that prevented it, if any."""
+        writing = self._writing
+        self._writing = None
+        if writing is not None:
+            writing.result()
+
+    def _write(self, state: dict[str, Any]) -> None:
         with replacing(self._path) as file:
-            torch.save(self.state, file)
+            torch.save(state, file)
+
+
+def _copy_to_cpu(state: dict[str, Any]) -> dict[str, Any]:
+    """Return a deep copy that takes no memory of a GPU. A tensor with several names is copied once."""
+    by_place: dict[object, torch.Tensor] = {}
+    by_identity = {}
+    for tensor in _tensors(state):
+        place = (tensor.device, tensor.data_ptr(), tensor.dtype, tensor.shape, tensor.stride())
+        if place not in by_place:
+            by_place[place] = tensor.detach().to("cpu", copy=True)
+        by_identity[id(tensor)] = by_place[place]
+    return copy.deepcopy(state, by_identity)
+
+
+def _tensors(value: object) -> Iterator[torch.Tensor]:
+    if isinstance(value, torch.Tensor):
+        yield value
+    elif isinstance(value, dict | list | tuple):
+        for each in value.values() if isinstance(value, dict) else value:
+            yield from _tensors(each)

@@ -107,7 +107,7 @@ class PreparedCases(Generic[T]):
     def warn_of_uncached(self) -> None:
         """Log the number of cases for which the cache had no room, if there are any."""
         if count := len(self._uncached):
-            _log.warning("the cache has no room for %d cases, which slows training; free disk space", count)
+            _log.warning("the cache has no room for %d cases, which slows training; %s", count, self._cache.remedy())
 
     def check(self, folder: Folder, threads: int) -> list[Checked[T]]:
         """Check and prepare the cases of a folder. The cache keeps no case of an earlier process but these.

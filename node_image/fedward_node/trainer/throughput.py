@@ -14,7 +14,8 @@ WINDOW_S = 60.0
 WAITS_FOR_DATA = "waits-for-data"
 """An empty file in the state folder of a trainer whose GPU mostly waits for data; `fedward run` reports it."""
 WAITS_FOR_DATA_WARNING = (
-    "the GPU waits for data more than half of the time; give the trainer more cores, or put its data on a faster disk"
+    "the GPU waits for data more than half of the time; if the trainer's log warns of the cache or of /dev/shm, "
+    "enlarge that; otherwise give the trainer more cores, or put its data on a faster disk"
 )
 
 

@@ -334,6 +334,11 @@ def _environment(admitted: Admitted, policy: SitePolicySpec, claim: StateVolume 
         yield {"name": "FEDWARD_CACHE_BYTES", "value": str(int(parse_quantity(size) / 2))}
     if claim:
         yield {"name": "FEDWARD_CACHE_FOLDER", "value": "/state/cases"}
+    # The default claim holds only a few CTs. A hospital that names a volume may want no scan anywhere else.
+    if claim and policy.state_volume is None:
+        yield {"name": "FEDWARD_CACHE_OVERFLOW_FOLDER", "value": TMP}
+        if size := admitted.resources.get("ephemeral-storage"):
+            yield {"name": "FEDWARD_CACHE_OVERFLOW_BYTES", "value": str(int(parse_quantity(size) / 2))}
 
 
 def _resources(admitted: Admitted) -> Manifest:

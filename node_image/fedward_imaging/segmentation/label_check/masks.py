@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import numpy as np
@@ -22,6 +23,8 @@ from fedward_imaging.segmentation.inference import Segmentation, segment_without
 from fedward_imaging.segmentation.label_check.comparison import Comparison, compare, slicing_axis
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of, region_doubts
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
+from fedward_imaging.segmentation.loading import worker_count
+from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.preparation import Origin
 from fedward_imaging.segmentation.resampling import source_box
 from fedward_imaging.segmentation.slice_network import SIZE_MULTIPLE, SliceNetwork
@@ -44,21 +47,16 @@ def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Ite
     doubts: list[Doubt] = []
     compared: list[tuple[Listed[Item], Comparison]] = []
     illustrated: list[tuple[float, int]] = []
-    for listed in cases:
-        case = listed.kept()
-        truth = original_parts(case)
-        parts = case["parts"].numpy()
-        found = _predict(network, case, plan)
-        confidence = list(found.confidences(names).values())
-        comparison = compare(truth, parts, found, case["origin"].spacing, confidence)
-        compared.append((listed, comparison))
 
-        region = int(region_doubts(comparison).argmax())
-        membership = parts[:, region][truth]
-        predicted = found.mask(region) & (membership != UNKNOWN)
-        sections = _sections(membership == INSIDE, predicted, names[region], case["origin"].spacing)
-        note = note_of(comparison, names, is_flat=truth.shape[2] == 1)
-        doubts.append(Doubt(listed, doubt_of(comparison), note, sections))
+    def predict(listed: Listed[Item]) -> Work[tuple[Listed[Item], Comparison, Doubt]]:
+        case = listed.kept()
+        found = _predict(network, case, plan)
+        return partial(_compare_case, listed, case, found, names), math.prod(case["origin"].shape)
+
+    threads = worker_count(next(network.parameters()).device)
+    for listed, comparison, doubt in overlapped(map(predict, cases), threads):
+        compared.append((listed, comparison))
+        doubts.append(doubt)
 
         # Only the cases that get pictures keep their slices in memory. Of equal doubts, the earlier case does.
         heapq.heappush(illustrated, (doubts[-1].value, 1 - len(doubts)))
@@ -66,6 +64,22 @@ def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Ite
             position = -heapq.heappop(illustrated)[1]
             doubts[position] = replace(doubts[position], sections=())
     return doubts, site_evidence(by_patient(compared), names)
+
+
+def _compare_case(
+    listed: Listed[Item], case: dict[str, Any], found: Segmentation, names: Sequence[str]
+) -> tuple[Listed[Item], Comparison, Doubt]:
+    truth = original_parts(case)
+    parts = case["parts"].numpy()
+    confidence = list(found.confidences(names).values())
+    comparison = compare(truth, parts, found, case["origin"].spacing, confidence)
+
+    region = int(region_doubts(comparison).argmax())
+    membership = parts[:, region][truth]
+    predicted = found.mask(region) & (membership != UNKNOWN)
+    sections = _sections(membership == INSIDE, predicted, names[region], case["origin"].spacing)
+    note = note_of(comparison, names, is_flat=truth.shape[2] == 1)
+    return listed, comparison, Doubt(listed, doubt_of(comparison), note, sections)
 
 
 def _predict(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> Segmentation:

@@ -38,3 +38,28 @@ def test_the_limit_may_have_a_unit(tmp_path, monkeypatch):
     cache.keep({"image": np.ones(1000)}, "large")
     cache.keep({"image": np.ones(8)}, "small")
     assert [path.stem for path in tmp_path.iterdir()] == ["small"]
+
+
+def test_what_exceeds_the_state_volume_goes_to_the_second_disk_without_a_name_and_up_to_its_limit(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setenv(LIMIT, "10k")
+    monkeypatch.setenv("FEDWARD_CACHE_FOLDER", str(tmp_path / "claim"))
+    monkeypatch.setenv("FEDWARD_CACHE_OVERFLOW_FOLDER", str(tmp_path))
+    monkeypatch.setenv("FEDWARD_CACHE_OVERFLOW_BYTES", "10k")
+    cache = Cache()
+    images = np.random.default_rng(0).random((3, 1000))
+    read = [cache.keep({"image": image}, f"case{number}")()["image"] for number, image in enumerate(images)]
+    np.testing.assert_equal(read, images)
+    assert [np.shares_memory(each, images) for each in read] == [False, False, True]
+    assert sorted(path.stem for path in tmp_path.rglob("*")) == ["case0", "claim"]
+
+
+def test_a_pod_names_the_volume_that_would_hold_all_cases(tmp_path, monkeypatch):
+    monkeypatch.setenv(LIMIT, "0")
+    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "kubernetes")
+    cache = Cache(tmp_path)
+    for _ in range(100):
+        cache.keep({"image": np.broadcast_to(np.uint8(0), 400_000_000)})
+    assert "stateVolume.size" in cache.remedy()
+    assert " 82Gi" in cache.remedy()

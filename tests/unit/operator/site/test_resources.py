@@ -163,6 +163,7 @@ def test_names_of_inspections_are_valid(name):
 
 ALL_DAY = {"windows": [{"start": "00:00", "end": "00:00"}]}
 LASTING = {"FEDWARD_CACHE_FOLDER": "/state/cases"}
+DEFAULT_CLAIM = LASTING | {"FEDWARD_CACHE_BYTES": "2684354560", "FEDWARD_CACHE_OVERFLOW_FOLDER": "/tmp"}
 LOCAL_HEAD = site_job(plan_for(model=Model(network=Network(), local=("head.*",))))
 TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
 
@@ -178,8 +179,14 @@ TWO_GPUS = site_job(resources={"gpu": {"count": 2}})
             "persistentVolumeClaim",
             LASTING | {"FEDWARD_CACHE_BYTES": "1000000000"},
         ),
-        (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", LASTING | {"FEDWARD_CACHE_BYTES": "2684354560"}),
-        (LOCAL_HEAD, {}, "persistentVolumeClaim", LASTING | {"FEDWARD_CACHE_BYTES": "2684354560"}),
+        (JOB, {"schedule": ALL_DAY}, "persistentVolumeClaim", DEFAULT_CLAIM),
+        (
+            LOCAL_HEAD,
+            {"limits": {"ephemeralStorage": "10G"}},
+            "persistentVolumeClaim",
+            DEFAULT_CLAIM | {"FEDWARD_CACHE_OVERFLOW_BYTES": "5000000000"},
+        ),
+        (LOCAL_HEAD, {}, "persistentVolumeClaim", DEFAULT_CLAIM),
         (JOB, {"schedule": ALL_DAY, "stateVolume": {"enabled": False}}, "emptyDir", {}),
         (TWO_GPUS, {"gpus": {"count": 4}}, "emptyDir", {"FEDWARD_GPUS": "2"}),
         (TWO_GPUS, {"gpus": {"count": 4}, "cpuFallback": True}, "emptyDir", {}),
