@@ -38,6 +38,7 @@ class Geometry:
         batch_size: crops in a step.
         outputs: of the network.
         crop_work: cost of training on one crop, see `Topology.work`.
+        parameters: the size of the network; None if it is unknown.
     """
 
     shape: Size
@@ -45,6 +46,7 @@ class Geometry:
     batch_size: int
     outputs: int
     crop_work: float
+    parameters: int | None = None
 
     @property
     def crops_per_scan(self) -> float:
@@ -87,7 +89,8 @@ def choose_geometry(draft: Draft, pool: Pool, channels: int, outputs: int, memor
     available = pool.cases * math.prod(shape) / math.prod(patch)
     batch_size, reason = _batch_size(draft, pool, fitting, available)
     batch_size = draft.choose("training.batchSize", batch_size, reason)
-    return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs))
+    parameters = topology.parameters(channels) if draft.get("model.network.name") == "DynUNet" else None
+    return Geometry(shape, patch, batch_size, outputs, topology.work(patch, channels, outputs), parameters)
 
 
 def choose_spacing(draft: Draft, spacing: list[float], reason: str) -> list[float]:

@@ -10,6 +10,7 @@ from fedward_autoconfig.geometry import Geometry
 from fedward_autoconfig.networks import FULL_FILTERS
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
+from fedward_autoconfig.transfers import ASSUMED_MBPS, affordable_rounds, choose_encoding
 from fedward_protocol.plan.model import MOBILENET_UNET
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
@@ -88,7 +89,11 @@ def choose_schedule(draft: Draft, pool: Pool, geometry: Geometry) -> None:
     epoch_steps = [math.ceil(count / geometry.batch_size) for count in samples]
 
     total_steps, limit = _total_steps(draft, recipe, geometry, sum(samples))
-    steps = _choose_round_length(draft, recipe, epoch_steps, total_steps)
+    choose_encoding(draft, geometry)
+    most_rounds = min(recipe.rounds, affordable_rounds(draft, geometry, total_steps / len(samples)) or recipe.rounds)
+    steps = _choose_round_length(draft, replace(recipe, rounds=most_rounds), epoch_steps, total_steps)
+    if most_rounds < recipe.rounds and max(steps) > recipe.round_steps:
+        draft.explain("training.localSteps", f"in shorter rounds, GPUs would wait for a link of {ASSUMED_MBPS} Mbit/s")
     rounds = max(1, min(round(total_steps / sum(steps)), 2 * recipe.rounds))
     rounds = draft.choose("rounds.count", rounds, f"{rounds * sum(steps):,} steps over all sites: {limit}")
 

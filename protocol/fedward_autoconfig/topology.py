@@ -63,6 +63,17 @@ class Topology:
         loss = _WORK_PER_OUTPUT * outputs * math.prod(patch)
         return self.overhead * convolutions + normalisation + loss + _WORK_PER_CROP
 
+    def parameters(self, channels: int) -> int:
+        """Return the number of weights in the convolutions, which is nearly all of a DynUNet."""
+        count = 0
+        inputs = [channels, *self.filters]
+        for stage, filters in enumerate(self.filters):
+            count += filters * math.prod(self.kernels[stage]) * (inputs[stage] + filters)
+            if stage + 1 < len(self.filters):
+                upsampling = self.filters[stage + 1] * math.prod(self.strides[stage + 1])
+                count += filters * (upsampling + 3 * filters * math.prod(self.kernels[stage + 1]))
+        return count
+
     def _voxels(self, patch: Size) -> Iterator[float]:
         voxels = float(math.prod(patch))
         for stride in self.strides:

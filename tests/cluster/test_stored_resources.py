@@ -148,6 +148,17 @@ def test_setting_a_default_changes_an_automatic_job(run):
         run(["apply", "-f", "-"], json.dumps(changed(AUTOMATIC, {"spec.training.batchSize": 1})))
 
 
+def test_an_automatic_job_gets_no_encoding_and_may_lose_the_one_that_earlier_releases_stored(run):
+    job = changed(AUTOMATIC, {"metadata.name": "encoded"})
+    exact = changed(job, {"spec.transport.encoding": "fp32"})
+    run(["apply", "-f", "-"], json.dumps(exact))
+    write_status(run, "fjob", "encoded", planDigest="a" * 64)
+    replaced = json.loads(run(["replace", "-f", "-", "-o", "json"], json.dumps(job)))
+    assert "encoding" not in replaced["spec"]["transport"]
+    with pytest.raises(ClusterError, match="immutable"):
+        run(["replace", "-f", "-"], json.dumps(exact))
+
+
 def documents_of(version):
     """Return a job, a policy and a SiteJob, with fields that a version has added."""
     training = {"augmentation": {"rotation": 10}, "differentialPrivacy": {"targetEpsilon": 8}}

@@ -5,12 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
+from fedward_autoconfig.transfers import ASSUMED_STEP_S
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.job_file import JobFile
 from fedward_protocol.plan import Plan
 
-_ASSUMED_STEP_S = 0.2
-"""No GPU has been measured. The progress display replaces this guess with the real pace."""
 _SHORT_S = 600
 
 
@@ -33,13 +32,13 @@ def _notice(plan: Plan, cases: Sequence[int], cards: int) -> str | None:
         cards: the number of GPUs, which the sites share.
     """
     steps = plan.rounds.count * sum(_steps_in_a_round(plan, count) for count in cases)
-    seconds = steps * _ASSUMED_STEP_S / min(cards, len(cases))
+    seconds = steps * ASSUMED_STEP_S / min(cards, len(cases))
     if seconds < _SHORT_S:
         return None
     duration = f"{seconds / 3600:.0f} hours" if seconds >= 2 * 3600 else f"{round(seconds / 60, -1):.0f} minutes"
     return (
         f"this machine has a GPU, so the effort is full: about {steps:,} training steps, which take {duration} if a "
-        f"step takes {_ASSUMED_STEP_S} s. A measured estimate appears once training runs. For a first result in "
+        f"step takes {ASSUMED_STEP_S} s. A measured estimate appears once training runs. For a first result in "
         "minutes, press Ctrl-C and start a run in a new folder with --effort quick"
     )
 

@@ -45,6 +45,7 @@ from fedward_operator.api.site import FederatedSiteSpec, FederatedSiteStatus
 __all__ = ["CustomResource", "KINDS", "Schema", "definition", "structural"]
 
 
+_ENCODING = "spec.transport.encoding"
 _CONFIGURED = (
     "spec.model.network.name",
     "spec.data",
@@ -52,6 +53,7 @@ _CONFIGURED = (
     "spec.rounds.deadline",
     "spec.evaluation",
     "spec.aggregation",
+    _ENCODING,
 )
 """Fields that `model.auto` may choose. The operator applies their defaults: a stored one would count as the user's."""
 
@@ -132,9 +134,11 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
         equal = " && ".join(_same(each, f"{path}.{name}", undefaulted) for name, each in schema["properties"].items())
     elif _overlaps(path, undefaulted) and "default" in schema:
         # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
-        is_default = (
-            f"!has(self.spec.model.auto) && (has({new}) ? {_is_default(schema, new)} : {_is_default(schema, old)})"
-        )
+        is_default = f"(has({new}) ? {_is_default(schema, new)} : {_is_default(schema, old)})"
+        if path == _ENCODING:  # up to 0.4, automatic jobs stored this default too
+            is_default = f"(!has(self.spec.model.auto) || !has({new})) && {is_default}"
+        else:
+            is_default = f"!has(self.spec.model.auto) && {is_default}"
         return f"(has({new}) == has({old}) ? !has({new}) || {equal} : {is_default})"
     return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"
 

@@ -11,6 +11,8 @@ _EARLIEST_COMPLETE = 6
 _LATEST_SAMPLE = 20
 _LATEST_COMPLETE = 50
 """A long training learns wrong labels by heart, so its checks take place no later than these rounds."""
+_USUAL_STEPS = 250
+"""Longer rounds count as several."""
 
 
 def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
@@ -22,12 +24,18 @@ def is_private(plan: Plan, required_filters: Iterable[Filter] = ()) -> bool:
 
 def sample_round(plan: Plan) -> int:
     """Return the round whose model is compared with a sample of the cases. The hub has the result a round later."""
-    return _validated_by(plan, min(plan.rounds.count // 3 - 1, _LATEST_SAMPLE))
+    return _validated_by(plan, min(plan.rounds.count // 3 - 1, _in_own_rounds(plan, _LATEST_SAMPLE)))
 
 
 def complete_round(plan: Plan) -> int:
     """Return the round whose model is compared with all cases."""
-    return _validated_by(plan, min(max(plan.rounds.count // 2, _EARLIEST_COMPLETE), _LATEST_COMPLETE))
+    return _validated_by(
+        plan, min(max(plan.rounds.count // 2, _EARLIEST_COMPLETE), _in_own_rounds(plan, _LATEST_COMPLETE))
+    )
+
+
+def _in_own_rounds(plan: Plan, usual_rounds: int) -> int:
+    return usual_rounds * _USUAL_STEPS // max(plan.training.local_steps or 0, _USUAL_STEPS)
 
 
 def _validated_by(plan: Plan, latest: int) -> int:

@@ -1029,14 +1029,10 @@ spec:
               transport:
                 type: object
                 description: How updates are encoded
-                default:
-                  encoding: fp32
-                  compression: none
                 properties:
                   encoding:
                     type: string
-                    description: How numbers are written in an update; fp16, bf16 and int8 round
-                    default: fp32
+                    description: 'How numbers are written in an update; fp16, bf16 and int8 round. Default: "fp32"'
                     enum:
                     - fp32
                     - fp16
@@ -1050,6 +1046,7 @@ spec:
                     enum:
                     - none
                     - zstd
+                default: {}
               tracking:
                 type: object
                 description: Experiment trackers
@@ -1631,19 +1628,23 @@ spec:
             ? self.spec.evaluation.noise.delta == 1e-05 : oldSelf.spec.evaluation.noise.delta == 1e-05)))) && (has(self.spec.evaluation.subgroups)
             == has(oldSelf.spec.evaluation.subgroups) && (!has(self.spec.evaluation.subgroups) || self.spec.evaluation.subgroups
             == oldSelf.spec.evaluation.subgroups)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
-            || self.spec.transport == oldSelf.spec.transport)) && (has(self.spec.tracking) == has(oldSelf.spec.tracking) &&
-            (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources)
-            && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu)
-            || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
-            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
-            has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
-            oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)
-            || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory)
-            && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate)
-            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
-            && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))
-            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
-            == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair) && (!has(self.spec.waitForRepair)
-            || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
+            || (has(self.spec.transport.encoding) == has(oldSelf.spec.transport.encoding) ? !has(self.spec.transport.encoding)
+            || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (!has(self.spec.model.auto) || !has(self.spec.transport.encoding))
+            && (has(self.spec.transport.encoding) ? self.spec.transport.encoding == "fp32" : oldSelf.spec.transport.encoding
+            == "fp32")) && (has(self.spec.transport.compression) == has(oldSelf.spec.transport.compression) && (!has(self.spec.transport.compression)
+            || self.spec.transport.compression == oldSelf.spec.transport.compression)))) && (has(self.spec.tracking) == has(oldSelf.spec.tracking)
+            && (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) ==
+            has(oldSelf.spec.resources) && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu)
+            && (!has(self.spec.resources.gpu) || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count)
+            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))
+            && (has(self.spec.resources.gpu.upTo) == has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo)
+            || self.spec.resources.gpu.upTo == oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
+            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
+            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
+            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
+            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
+            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
+            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair)
+            && (!has(self.spec.waitForRepair) || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead

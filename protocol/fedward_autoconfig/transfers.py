@@ -1,0 +1,51 @@
+"""Keep GPUs from waiting for the transfers of a large model: choose the encoding, and limit the number of rounds.
+
+A plan is made before any link or GPU is measured, and is the same everywhere. So these rules assume both speeds.
+"""
+
+from __future__ import annotations
+
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.geometry import Geometry
+
+ASSUMED_STEP_S = 0.2
+"""The time of a training step at full effort. No GPU has been measured."""
+ASSUMED_MBPS = 20
+"""The speed of a hospital's link in each direction."""
+_LARGE_MODEL = 2_500_000
+"""With fewer parameters, an exact transfer takes less than four seconds."""
+_TRANSFER_SHARE = 0.1
+"""Transfers may take this share of the time in training steps."""
+_FEWEST_ROUNDS = 60
+"""The sites' models drift apart during a round, so a GPU rather waits than have them averaged less often."""
+_BYTES_UP_AND_DOWN = {"fp16": (2, 4), "bf16": (2, 2), "int8": (1.02, 1.02)}
+_EXACT_BYTES = 4
+
+
+def choose_encoding(draft: Draft, geometry: Geometry) -> None:
+    """Choose `transport.encoding`. Every release that runs automatic jobs has int8 in both directions."""
+    if parameters := _large_model(draft, geometry):
+        megabytes = _EXACT_BYTES * parameters / 1e6
+        reason = f"an exact update has {megabytes:.0f} MB; rounding each round's change leaves a quarter of that"
+        draft.choose("transport.encoding", "int8", reason)
+
+
+def affordable_rounds(draft: Draft, geometry: Geometry, site_steps: float) -> int | None:
+    """Return the most rounds into which a site's steps should be divided, or None if transfers set no limit."""
+    parameters = _large_model(draft, geometry)
+    # Longer rounds would multiply the training of a job that counts in rounds.
+    if not parameters or draft.get("rounds.count") is not None or draft.get("rounds.patience") is not None:
+        return None
+    up, down = _BYTES_UP_AND_DOWN.get(draft.get("transport.encoding"), (_EXACT_BYTES, _EXACT_BYTES))
+    transfer_s = 8 * (up + down) * parameters / (ASSUMED_MBPS * 1e6)
+    return max(_FEWEST_ROUNDS, int(_TRANSFER_SHARE * site_steps * ASSUMED_STEP_S / transfer_s))
+
+
+def _large_model(draft: Draft, geometry: Geometry) -> int | None:
+    """Return the number of parameters if these rules apply to the job."""
+    # Noise, filters and the range of secure aggregation suit the change of a usual round. Masks cannot be rounded.
+    is_protected = draft.has_noise or draft.filters or draft.get("aggregation.secure")
+    sends_less = draft.only_evaluates or draft.get("model.trainable") is not None
+    if draft.is_quick or is_protected or sends_less or (geometry.parameters or 0) < _LARGE_MODEL:
+        return None
+    return geometry.parameters
