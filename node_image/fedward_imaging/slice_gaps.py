@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import numpy as np
 from numpy.typing import NDArray
 
@@ -35,12 +37,44 @@ def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
     return gaps.index(max(gaps)) if max(gaps) >= _FEWEST_GAPS else None
 
 
+def slicing_axis(spacing: Sequence[float]) -> int:
+    """Return the axis along which a volume was probably sliced: its spacing stands out, or else it is the last."""
+    return max(reversed(range(3)), key=lambda axis: round(abs(spacing[axis] - sorted(spacing)[1]), 2))
+
+
+def slices_with(mask: NDArray[np.bool_], axis: int) -> NDArray[np.bool_]:
+    """Return for each slice along an axis whether a mask (X, Y, Z) has a voxel in it."""
+    return np.asarray(mask.any(axis=tuple(other for other in range(3) if other != axis)))
+
+
+def drawing_axis(mask: NDArray[np.bool_], spacing: Sequence[float]) -> int:
+    """Return the axis along which a mask is made of single slices, or else that along which the scan was sliced."""
+    usual = slicing_axis(spacing)
+    runs = [_usual_run(np.flatnonzero(slices_with(mask, axis))) for axis in range(3)]
+    return runs.index(min(runs)) if min(runs) < runs[usual] and min(runs) <= _LONGEST_RUN else usual
+
+
+def is_cut_into_slices(mask: NDArray[np.bool_], is_known: NDArray[np.bool_]) -> bool:
+    """Return whether most slices of a mask lie beside a slice in which no voxel's label is known."""
+    for axis in range(3):
+        is_blind = np.pad(~slices_with(is_known, axis), 1)
+        is_beside = (is_blind[:-2] | is_blind[2:])[slices_with(mask, axis)]
+        if 2 * np.count_nonzero(is_beside) > len(is_beside):
+            return True
+    return False
+
+
+def _usual_run(drawn: NDArray[np.intp]) -> float:
+    """Return the median number of neighbouring slices between two gaps."""
+    before_gaps = np.flatnonzero(np.diff(drawn) > 1)
+    return float(np.median(np.diff(before_gaps, prepend=-1, append=len(drawn) - 1)))
+
+
 def _count_gaps(slices: NDArray[np.bool_]) -> int:
     """Count the gaps along the first axis that cut one structure; 0 unless most do, and the pieces are thin."""
     drawn = np.flatnonzero(slices.any(axis=(1, 2)))
     before_gaps = np.flatnonzero(np.diff(drawn) > 1)
-    runs = np.diff(before_gaps, prepend=-1, append=len(drawn) - 1)
-    if np.median(runs) > _LONGEST_RUN:
+    if _usual_run(drawn) > _LONGEST_RUN:
         return 0
     cuts = sum(_show_one_structure(slices[drawn[index]], slices[drawn[index + 1]]) for index in before_gaps)
     return cuts if 2 * cuts > len(before_gaps) else 0

@@ -76,6 +76,8 @@ class Capability(Enum):
     STUDY_LEGAL_BASIS = Requirement((0, 5), Provider.BOTH, "a legal basis in its study", "study.legalBasis")
     STUDY_RETENTION = Requirement((0, 5), Provider.BOTH, "a retention in its study", "study.retention")
     PREDICTION_CHECKS = Requirement((0, 5), Provider.BOTH, "checks of predictions", "training.predictionChecks")
+    CHANNEL_DROPOUT = Requirement((0, 5), Provider.BOTH, "channels that may be missing", "training.channelDropout")
+    INITIAL_OUTPUTS = Requirement((0, 5), Provider.BOTH, "outputs that are kept by name", "training.initialOutputs")
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""

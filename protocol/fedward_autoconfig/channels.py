@@ -6,9 +6,11 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
-from fedward_protocol.datasets.channels import channel_name, is_ct
+from fedward_protocol.datasets.channels import channel_name, is_ct, may_be_missing
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.statistics import ChannelStatistics, Statistics
 from fedward_protocol.plan import Normalization
 
@@ -16,6 +18,8 @@ GREY = ["image"]
 RGB = ["red", "green", "blue"]
 PICTURES = (GREY, RGB)
 """The channels of pictures without a dataset.json. Each kind can be read as the other."""
+_CHANNEL_DROPOUT = 0.15
+"""With three or four channels, over half of the crops stay complete."""
 _NARROWEST_WINDOW = 50.0
 """Hounsfield units. Uniform regions would otherwise be clipped to the same value as their surroundings."""
 
@@ -31,13 +35,22 @@ def has_channels(site: Statistics, modalities: Sequence[str]) -> bool:
     return set(wanted) <= set(own) or is_other_kind
 
 
+def has_some_channels(site: Statistics, modalities: Sequence[str]) -> bool:
+    """Return whether a site has these channels, or only lacks some without having others that could be meant."""
+    own = {channel_name(each.name) for each in site.channels}
+    declared = own | set(site.incomplete_channels)
+    wanted = {channel_name(name) for name in modalities}
+    is_clear = wanted <= declared or may_be_missing(wanted - declared, declared, wanted)
+    return has_channels(site, modalities) or (is_clear and not own.isdisjoint(wanted))
+
+
 def are_shared(modalities: Sequence[str], sites: Iterable[Statistics]) -> bool:
     """Return whether a job names channels, and every site has them."""
     return bool(modalities) and all(has_channels(site, modalities) for site in sites)
 
 
-def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
-    """Choose `data.modalities`, and return them in one spelling."""
+def choose_modalities(draft: Draft, pool: Pool, *, may_lack: bool = False) -> list[str]:
+    """Choose `data.modalities`, and return them in one spelling. With `may_lack`, a site needs only some of them."""
     found = _channels_by_site(pool)
     declared = list(dict.fromkeys(channel for channels in found.values() for channel in channels))
     reason = "the channels of the sites' data sets"
@@ -45,29 +58,44 @@ def choose_modalities(draft: Draft, pool: Pool) -> list[str]:
     grey = [name for name in declared if name not in RGB]
     if len(grey) == 1 and len(others) < len(found) and all(has_channels(site, RGB) for site in others):
         declared, reason = grey, "grey pictures; colour would only show the site"
+    is_derived = draft.get("data.modalities") is None
     modalities = draft.choose("data.modalities", declared, reason)
     wanted = [channel_name(name) for name in modalities]
     if len(set(wanted)) < len(wanted):
         raise ConfigurationError("data.modalities names the same channel twice; remove one")
+    # Unless one site declares all of them, two of the names may stand for the same sequence.
+    are_distinct = any(set(wanted) <= {*found[name], *site.incomplete_channels} for name, site in pool.sites.items())
+    is_certain = are_distinct or bool(draft.get("training.channelDropout") and not is_derived)
+    fits = has_some_channels if may_lack and is_certain else has_channels
     for site, channels in found.items():
-        if not has_channels(pool.sites[site], wanted):
+        if not fits(pool.sites[site], wanted):
             missing = [name for name in wanted if name not in channels]
             raise ConfigurationError(
                 f"{site} has no channel {show_names(missing)}, only {show_names(channels)}; name the channels alike in "
                 "each dataset.json, or set data.modalities to those that all sites have"
+                + (". If it has no such scans, list the channel in its dataset.json all the same" if may_lack else "")
             )
     return wanted
 
 
 def choose_channels(draft: Draft, pool: Pool) -> int:
     """Choose `data.modalities` and `training.normalization`, and return the number of channels."""
-    wanted = choose_modalities(draft, pool)
+    given = draft.get("training.channelDropout")
+    may_lack = not draft.only_evaluates if given is None else given > 0
+    wanted = choose_modalities(draft, pool, may_lack=may_lack)
+    if may_lack:
+        _choose_dropout(draft, pool, wanted)
     found = _channels_by_site(pool)
     methods = []
     reasons: dict[str, list[str]] = {}
     for name in wanted:
         # A site whose pictures are read as the other kind has no statistics of this channel.
-        measured = {site: channels.get(name, pool.sites[site].channels[0]) for site, channels in found.items()}
+        holders = [site for site in found if name in found[site] or has_channels(pool.sites[site], wanted)]
+        if not (holders or draft.get("training.normalization")):
+            raise ConfigurationError(f"no site has the channel {name}; remove it from data.modalities")
+        if not holders:
+            continue
+        measured = {site: found[site].get(name, pool.sites[site].channels[0]) for site in holders}
         method, reason = _normalization(draft, pool, measured)
         methods.append(method)
         reasons.setdefault(reason, []).append(name)
@@ -75,6 +103,29 @@ def choose_channels(draft: Draft, pool: Pool) -> int:
     if len(draft.choose("training.normalization", methods, summary)) != len(wanted):
         raise ConfigurationError(f"training.normalization needs one entry for each channel: {show_names(wanted)}")
     return len(wanted)
+
+
+def _choose_dropout(draft: Draft, pool: Pool, wanted: Sequence[str]) -> None:
+    """Train with channels left out at random if a site lacks one, and record which site lacks what."""
+    gaps = []
+    for name, own in _channels_by_site(pool).items():
+        site = pool.sites[name]
+        if not has_channels(site, wanted):
+            gaps.append(f"{name} has no {show_names(each for each in wanted if each not in own)}")
+        if partly := [each for each in wanted if each in own and each in site.incomplete_channels]:
+            gaps.append(f"some patients of {name} have no {show_names(partly)}")
+    if not gaps or len(wanted) == 1:
+        return
+    found = listed(gaps, 8, separator="; ")
+    obstacle = draft.capabilities.obstacle_to(Capability.CHANNEL_DROPOUT)
+    if draft.get("training.channelDropout"):
+        draft.explain("data.modalities", found)
+    elif obstacle is None:
+        draft.choose("training.channelDropout", _CHANNEL_DROPOUT, f"{found}, so the model learns to do without any one")
+    elif are_shared(wanted, pool.sites.values()):
+        draft.explain("data.modalities", f"{found}, and they are left out because {obstacle.cause}")
+    else:
+        raise ConfigurationError(f"{found}, which needs training.channelDropout, but {obstacle}")
 
 
 def _channels_by_site(pool: Pool) -> dict[str, dict[str, ChannelStatistics]]:
@@ -98,7 +149,8 @@ def _normalization(draft: Draft, pool: Pool, channel: Mapping[str, ChannelStatis
 
 def _window(pool: Pool, channel: Mapping[str, ChannelStatistics]) -> dict[str, Any]:
     """Return a window that covers every site's regions: a mean of the ends would clip a site with contrast agent."""
-    shares = [(pool.sites[site].cases / pool.cases, each) for site, each in channel.items()]
+    cases = sum(pool.sites[site].cases for site in channel)
+    shares = [(pool.sites[site].cases / cases, each) for site, each in channel.items()]
     for site, each in channel.items():
         if max(abs(each.lower), abs(each.upper), abs(each.mean), each.std) > 1e9:
             raise ConfigurationError(f"{site} reports impossible Hounsfield units; run `fedward data check` there")

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
-from fedward_autoconfig.channels import are_shared
+from fedward_autoconfig.channels import are_shared, has_some_channels
 from fedward_autoconfig.draft import Choice, ConfigurationError, Draft
 from fedward_autoconfig.earlier import REASON, as_json, inherit_field, names_brats, outputs
 from fedward_autoconfig.earlier import EarlierModel as EarlierModel
@@ -121,7 +121,7 @@ def inherit_targets(draft: Draft, plan: Plan) -> None:
 
 def inherited_fields(choices: Iterable[Choice]) -> tuple[str, ...]:
     """Return the fields of those choices that `inherit` made."""
-    return tuple(choice.field for choice in choices if choice.reason == REASON)
+    return tuple(choice.field for choice in choices if choice.reason.startswith(REASON))
 
 
 def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities = ALL_CAPABILITIES) -> list[str]:
@@ -144,6 +144,8 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         for field, value in own.items()
         if field in theirs and value != theirs[field]
     ]
+    if only_evaluates and plan.training.channel_dropout and not earlier.plan.training.channel_dropout:
+        warnings.append("model.initial was trained without training.channelDropout, so it needs all of its channels")
     warnings += rules_of(task).contradictions(plan, earlier, capabilities)
     if earlier.plan.model.local and not earlier.has_local_layers:
         local = ", ".join(earlier.plan.model.local)
@@ -178,8 +180,12 @@ def _has_axes_of(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> bo
 def _inherit_channels(draft: Draft, earlier: Plan, sites: Sequence[Statistics]) -> None:
     modalities = earlier.data.modalities
     fits = are_shared(modalities, sites) if sites else not names_brats(draft)
+    task = earlier.model.built_in_task
+    if sites and task and task.has_regions and all(has_some_channels(site, modalities) for site in sites):
+        fits = bool(earlier.training.channel_dropout) or any(are_shared(modalities, [site]) for site in sites)
     if fits or draft.only_evaluates:
         inherit_field(draft, "data.modalities", modalities)
+        inherit_field(draft, "training.channelDropout", earlier.training.channel_dropout or None)
     scaling = _scaling_by_channel(earlier)
     channels = [channel_name(name) for name in draft.get("data.modalities") or ()]
     if channels and set(channels) <= scaling.keys():

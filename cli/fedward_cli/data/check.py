@@ -62,7 +62,9 @@ def check_folders(
     for folder in dict.fromkeys(folders):
         try:
             advance = partial(progress, f"reading {folder}")
-            surveys[folder] = survey(folder, data, threads=threads, targets=targets, any_task=True, progress=advance)
+            surveys[folder] = survey(
+                folder, data, threads=threads, targets=targets, any_task=True, progress=advance, may_lack_channels=True
+            )
         except RefusedError as refused:
             message, _, advice = explain(refused).partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"

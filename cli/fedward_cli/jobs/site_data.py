@@ -57,6 +57,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
                 min_cases=min_cases,
                 targets=targets,
                 task=spec.built_in_task,
+                may_lack_channels=_may_lack_channels(job),
             )
         except RefusedError as error:
             message = error.detail or describe(error.reason)
@@ -77,6 +78,15 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
         warning = DataWarning(code=each.code, sites=each.sites, message=each.message, remedy=each.remedy)
         found.findings.append(Finding(warning))
     return found
+
+
+def _may_lack_channels(job: JobFile) -> bool:
+    """Return whether a job has `training.channelDropout`, or will get it if a site needs it."""
+    spec = job.job.spec
+    if spec.training.channel_dropout is not None:
+        return spec.training.channel_dropout > 0
+    is_inherited = job.earlier is not None and bool(job.earlier.plan.training.channel_dropout)
+    return is_inherited or (spec.model.auto is not None and spec.rounds.count != 0)
 
 
 def opt_out_findings(job: JobFile) -> Iterator[Finding]:

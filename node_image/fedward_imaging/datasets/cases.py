@@ -110,6 +110,9 @@ class Case:
         is_blank: it has no mask, and the data set declares that such a scan shows no label.
         has_other_class: it has a class that the job does not list.
         is_counted: it is in a job's cohort and numbers of cases even if it has none of the job's classes.
+        skips_slices: the data set declares that a slice without any label was not drawn.
+        may_lack_channels: a channel without a file is read as zeros.
+        unread_images: the files that may be a missing channel under a wrong name.
     """
 
     name: str
@@ -126,6 +129,9 @@ class Case:
     is_blank: bool = False
     has_other_class: bool = False
     is_counted: bool = False
+    skips_slices: bool = False
+    may_lack_channels: bool = False
+    unread_images: tuple[Path, ...] = ()
 
     @property
     def is_labelled(self) -> bool:
@@ -154,7 +160,7 @@ class Notice:
     """A warning about a data set. Only `cases` and `setting` hold names, and must stay at the site.
 
     Attributes:
-        setting: the line of dataset.json that the remedy refers to.
+        setting: the line of dataset.json, or the files, that the remedy refers to.
     """
 
     code: str
@@ -203,6 +209,7 @@ class Folder:
         sources: for the account, where its "cases", "classes", "patients" and "split" come from, if it gives them.
         columns: for the account, those of its tables by what they are read as.
         unused: for the account, the files that the reader has left aside, with the reason.
+        may_lack_channels: it is read for a job that can do without a channel.
     """
 
     format: str
@@ -231,6 +238,12 @@ class Folder:
     columns: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     unused: Mapping[Path, Unused] = field(default_factory=dict)
     case_tables: tuple[Path, ...] = ()
+    may_lack_channels: bool = False
+
+    @property
+    def skips_slices(self) -> bool:
+        """Whether it declares that a slice without any label was not drawn."""
+        return any(case.skips_slices for case in self.cases)
 
     @property
     def has_masks(self) -> bool:

@@ -28,7 +28,7 @@ from fedward_imaging.datasets.cases import (
 )
 from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, find_cases, normal_name, walk, wanted_channels
-from fedward_imaging.datasets.names import missing_channels, plain_channel
+from fedward_imaging.datasets.incomplete import check_offered
 from fedward_imaging.datasets.regions import region_codes, undrawn_regions
 from fedward_imaging.datasets.splits.members import check_members, only_read, place_members, without_opt_outs
 from fedward_imaging.datasets.splits.notices import notices_of
@@ -165,10 +165,7 @@ def load_checked(
     """Divide the cases as `load_folder` does; `check_wanted` checks those that the job may use."""
     root = folder.root
     assert root is not None
-    channels = wanted_channels(data)
-    offered = set(folder.channels).union(*(case.images for case in folder.cases))
-    if absent := [channel for channel in channels if offered.isdisjoint({channel, plain_channel(channel)})]:
-        raise missing_channels(absent, folder.channels, sorted(offered))
+    check_offered(folder, wanted_channels(data))
     divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
     enrolment = Enrolment(root, has_test=bool(data.test_fraction), is_external=is_external)
     found = check_members(folder, data, enrolment, check_wanted)

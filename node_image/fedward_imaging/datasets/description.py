@@ -34,6 +34,7 @@ _OPTIONAL_KEYS = (
     "undrawn",
     "setAside",
     "missingMasks",
+    "emptySlices",
     "validation",
     "validationFold",
     "regions_class_order",
@@ -76,6 +77,7 @@ class Description:
         scan_paths, mask_paths: the patterns of their paths.
         case_tables: the paths of the tables that list scans and masks.
         mask_column: the name of their column of masks.
+        skips_slices: a slice without any label was not drawn.
     """
 
     folder: Path
@@ -103,6 +105,7 @@ class Description:
     mask_paths: tuple[PathPattern, ...] = ()
     case_tables: tuple[str, ...] = ()
     mask_column: str = ""
+    skips_slices: bool = False
 
     @property
     def lists_cases(self) -> bool:
@@ -151,6 +154,9 @@ def parse_description(folder: Path, document: Any) -> Description:
     missing = document.get("missingMasks", "unusable")
     if missing not in ("empty", "unusable"):
         raise invalid('must give "missingMasks" as "empty" or "unusable"')
+    empty_slices = document.get("emptySlices", "background")
+    if empty_slices not in ("undrawn", "background"):
+        raise invalid('must give "emptySlices" as "undrawn" or "background"')
     fold = document.get("validationFold")
     labels, background = _labels(read_declared(document.get("labels", {}))[0])
     columns = _columns(document)
@@ -181,6 +187,7 @@ def parse_description(folder: Path, document: Any) -> Description:
         mask_paths=_patterns(document, "maskPath", LABEL),
         case_tables=_texts(document.get("caseTable", []), "caseTable"),
         mask_column=mask_column,
+        skips_slices=empty_slices == "undrawn",
     )
     _check_paths(description)
     return description

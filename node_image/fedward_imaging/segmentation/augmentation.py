@@ -67,6 +67,9 @@ def _change_intensities(images: torch.Tensor, draws: Sequence[Draw]) -> torch.Te
     if rows := [row for row, draw in enumerate(draws) if draw.noise]:
         clean = images[rows]
         images[rows] = clean + torch.randn_like(clean) * _factors(images, [[draws[row].noise] for row in rows])
+    for row, draw in enumerate(draws):
+        for channel in draw.dropped:
+            images[row, channel] = 0
     return images
 
 

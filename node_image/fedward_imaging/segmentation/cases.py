@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 import secrets
 import zlib
 from collections.abc import Callable, Sequence
@@ -15,11 +16,13 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_autoconfig.footprint import segmentation_footprint
+from fedward_autoconfig.footprint import segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
 from fedward_imaging.datasets.dataset import Listed, Scan, Split, load_checked, region_codes, undrawn_regions
 from fedward_imaging.datasets.discovery.layouts import Folder, find_cases, region_names
+from fedward_imaging.datasets.incomplete import with_incomplete_cases
+from fedward_imaging.datasets.names import wanted_channels
 from fedward_imaging.datasets.regions import used_labels
 from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.segmentation.preparation import Origin, prepare
@@ -40,7 +43,7 @@ Item: TypeAlias = Callable[[], dict[str, Any]]
 
 image: float32 (channels, X, Y, Z); label: (1, X, Y, Z), the parts of `region_codes`; parts: uint8 (parts, regions), 0,
 `INSIDE` or `UNKNOWN`; indices: voxels of each part; spacing: millimetres between voxels; origin: the scan's own grid;
-truth: for `original_parts`.
+truth: for `original_parts`; absent: the positions of the channels that it lacks.
 """
 
 
@@ -61,8 +64,7 @@ def load_cases(
         return prepared.check(folder, threads)
 
     splits = [
-        load_checked(find_cases(root, plan.data.format), plan.data, plan.seed, check, is_external=is_external)
-        for root in folders
+        load_checked(find_folder(root, plan), plan.data, plan.seed, check, is_external=is_external) for root in folders
     ]
     prepared.warn_of_uncached()
     used = [item for split in splits for item in split.training + split.validation]
@@ -79,6 +81,12 @@ def load_cases(
         listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
         set_aside=sum(split.set_aside for split in splits),
     )
+
+
+def find_folder(root: Path, plan: Plan) -> Folder:
+    """Find a folder's cases, which may lack channels if the job trains for that."""
+    folder = find_cases(root, plan.data.format)
+    return with_incomplete_cases(folder, wanted_channels(plan.data)) if plan.training.channel_dropout else folder
 
 
 def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:
@@ -130,7 +138,8 @@ class _Case:
             to_prepared=arrays["to_prepared"].copy(),
         )
         geometry = {"spacing": arrays["spacing"].tolist(), "origin": origin}
-        return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"]}
+        absent = tuple(arrays["absent"].tolist())
+        return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"], "absent": absent}
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,13 +173,14 @@ def _check_labels(folder: Folder, plan: Plan) -> None:
 
 def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
     truth, parts = label_parts(scan, folder, plan)
-    prepared = prepare(scan.image, scan.affine, plan, truth)
+    prepared = prepare(scan.image, scan.affine, plan, _for_resampling(truth, scan, plan))
     assert prepared.label is not None
     label = np.ascontiguousarray(prepared.label.numpy(), truth.dtype)
     centres, _ = spread_voxels(label.ravel(), len(parts))
     origin = prepared.origin
     return {
         "image": prepared.image.numpy(),
+        "absent": np.array(prepared.absent, np.intp),
         "label": label,
         "parts": parts,
         "centres": np.concatenate(centres),
@@ -182,6 +192,15 @@ def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
         "box": np.array([(side.start, side.stop) for side in origin.box]),
         "to_prepared": origin.to_prepared,
     }
+
+
+def _for_resampling(truth: NDArray[Any], scan: Scan, plan: Plan) -> NDArray[Any]:
+    """Make known slices as thick as those of the network's grid, which could otherwise fall between all of them."""
+    if scan.slices is None or not plan.training.spacing:
+        return truth
+    own = float(np.linalg.norm(scan.affine[:3, scan.slices.axis]))
+    coarsening = (target_spacing(plan)[scan.slices.axis] or own) / own
+    return scan.slices.filled(truth, reach=math.floor(coarsening + 0.5) // 2)
 
 
 def _wrap(plan: Plan, reader: CaseReader, arrays: Arrays) -> _Case:

@@ -39,7 +39,14 @@ _log = logging.getLogger(__name__)
 def sampler_of(cases: Sequence[Item], plan: Plan) -> Sampler:
     """Return what draws the plan's crops."""
     training = plan.training
-    return Sampler(cases, volume_patch(plan), mirrored_axes(plan), training.augmentation, training.foreground_fraction)
+    return Sampler(
+        cases,
+        volume_patch(plan),
+        mirrored_axes(plan),
+        training.augmentation,
+        training.foreground_fraction,
+        training.channel_dropout,
+    )
 
 
 def worker_count(device: torch.device) -> int:

@@ -81,8 +81,8 @@ def _batch_loss(logits: torch.Tensor, regions: torch.Tensor, training: Training,
         parts = [checkpoint(add_up, *block, use_reentrant=False, preserve_rng_state=False) for block in blocks]
         sums = _Sums(*(torch.stack(each).sum(dim=0) for each in zip(*parts, strict=True)))
     dice = (2 * sums.overlap + _SMOOTHING) / (sums.size + _SMOOTHING)
-    voxels = logits.numel() // logits.shape[1]
-    return (1 - dice).mean() + sums.error / voxels
+    known_voxels = torch.count_nonzero(regions.amin(dim=1) != UNKNOWN)
+    return (1 - dice).mean() + sums.error / known_voxels.clamp(min=1)
 
 
 def _exclusive(logits: torch.Tensor, regions: torch.Tensor, *, is_focal: bool) -> _Sums:

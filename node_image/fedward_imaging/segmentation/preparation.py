@@ -45,12 +45,14 @@ class Prepared:
         label: (1, X, Y, Z), if one was given.
         spacing: millimetres between voxels.
         origin: the scan's own grid.
+        absent: the positions of the channels that it lacks. They are 0 in `image`, like a dropped one in training.
     """
 
     image: torch.Tensor
     label: torch.Tensor | None
     spacing: list[float]
     origin: Origin
+    absent: tuple[int, ...] = ()
 
 
 def prepare(
@@ -82,8 +84,12 @@ def prepare(
         box=box,
         to_prepared=np.linalg.inv(data["image"].affine.numpy()) @ affine,
     )
+    values = data["image"].as_tensor().contiguous()
+    absent = [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
+    values[absent] = 0
     return Prepared(
-        image=data["image"].as_tensor().contiguous(),
+        image=values,
+        absent=tuple(absent),
         label=None if label is None else data["label"].as_tensor(),
         spacing=data["image"].pixdim.tolist(),
         origin=origin,

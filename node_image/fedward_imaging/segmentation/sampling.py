@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 from scipy.spatial.transform import Rotation
 
 from fedward_imaging.boxes import Box, intersection, shape_of, whole
-from fedward_imaging.segmentation.cases import INSIDE, Item
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item
 from fedward_imaging.segmentation.resampling import source_box
 from fedward_protocol.plan import Augmentation
 
@@ -41,6 +41,7 @@ class Draw:
         gamma: the exponent of the intensities; 1 leaves them.
         noise: standard deviation of Gaussian noise.
         blur: standard deviation of a Gaussian blur along each axis, in voxels; empty for none.
+        dropped: the channels that are set to 0, including those that the case lacks.
     """
 
     corner: tuple[int, ...]
@@ -52,6 +53,7 @@ class Draw:
     gamma: float
     noise: float
     blur: tuple[float, ...] = ()
+    dropped: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +97,7 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         mirror: axes.
         augmentation: as in the plan.
         foreground_fraction: as in the plan.
+        channel_dropout: as in the plan.
     """
 
     def __init__(
@@ -104,7 +107,9 @@ class Sampler(torch.utils.data.Dataset[Samples]):
         mirror: Sequence[int],
         augmentation: Augmentation | None,
         foreground_fraction: float | None,
+        channel_dropout: float | None = None,
     ) -> None:
+        self._channel_dropout = channel_dropout
         self.patch = tuple(patch)
         self._cases = cases
         self._mirror = mirror
@@ -156,7 +161,16 @@ class Sampler(torch.utils.data.Dataset[Samples]):
             gamma=1 + random.uniform(-changes.gamma, changes.gamma) if has_gamma else 1.0,
             noise=random.uniform(0, changes.noise) if has_noise else 0.0,
             blur=self._blur(np.array(case["spacing"]), random),
+            dropped=self._dropped(case, random),
         )
+
+    def _dropped(self, case: dict[str, Any], random: np.random.Generator) -> tuple[int, ...]:
+        """Drop each channel by chance, but never all that the case has."""
+        if not self._channel_dropout:
+            return ()
+        is_dropped = random.random(len(case["image"])) < self._channel_dropout
+        is_dropped[list(case["absent"])] = True
+        return tuple(case["absent"] if is_dropped.all() else np.flatnonzero(is_dropped).tolist())
 
     def _blur(self, spacing: NDArray[np.float64], random: np.random.Generator) -> tuple[float, ...]:
         """Return a blur that is as wide in millimetres along each axis of the crop."""
@@ -176,14 +190,20 @@ class Sampler(torch.utils.data.Dataset[Samples]):
             lowest = -(np.maximum(-room, 0) // 2)
             highest = np.where(room < 0, lowest, highest)
         voxels = self._centres(case, random)
-        if voxels is None:
-            return np.asarray(random.integers(lowest, highest + 1))
-        centre = np.unravel_index(int(voxels[random.integers(len(voxels))]), shape)
-        return np.asarray(np.clip(np.array(centre) - np.array(self.patch) // 2, lowest, highest))
+        if voxels is not None:
+            centre = _any_of(voxels, shape, random)
+            return np.asarray(np.clip(centre - np.array(self.patch) // 2, lowest, highest))
+        corner = np.asarray(random.integers(lowest, highest + 1))
+        is_across_slices = np.equal(self.patch, 1) & (room > 0)
+        background = case["indices"][0]
+        if is_across_slices.any() and _is_ignored(case).any() and len(background):
+            # A slice that nobody has drawn would teach nothing.
+            corner[is_across_slices] = _any_of(background, shape, random)[is_across_slices]
+        return corner
 
     def _centres(self, case: dict[str, Any], random: np.random.Generator) -> torch.Tensor | None:
         """Return the voxels of the part that the crop is centred on; None if it lies anywhere."""
-        is_wanted = ((case["parts"] == INSIDE).any(dim=1) | self._centres_background).tolist()
+        is_wanted = (~_is_ignored(case) if self._centres_background else (case["parts"] == INSIDE).any(dim=1)).tolist()
         parts: list[torch.Tensor] = [
             voxels for voxels, wanted in zip(case["indices"], is_wanted, strict=True) if wanted and len(voxels)
         ]
@@ -203,6 +223,15 @@ class Sampler(torch.utils.data.Dataset[Samples]):
             zoom[normal] = 1
         rotation = Rotation.from_euler("xyz", angles, degrees=True).as_matrix()
         return np.asarray(np.diag(1 / spacing) @ rotation @ np.diag(zoom * spacing))
+
+
+def _is_ignored(case: dict[str, Any]) -> torch.Tensor:
+    """Return for each part of a case whether none of its regions is known."""
+    return torch.all(case["parts"] == UNKNOWN, dim=1)
+
+
+def _any_of(voxels: torch.Tensor, shape: Sequence[int], random: np.random.Generator) -> NDArray[np.int64]:
+    return np.array(np.unravel_index(int(voxels[random.integers(len(voxels))]), shape))
 
 
 def window(corner: Sequence[int], patch: Sequence[int]) -> Box:

@@ -57,13 +57,18 @@ def measure_drawing(scan: Scan, values: Sequence[int], box: Box, blanks: Sequenc
     mask = np.isin(scan.labels[box], values)
     voxels = int(np.count_nonzero(mask))
     in_blanks = max(int(mask.compress(blanks[axis][box[axis]], axis).sum()) for axis in range(3))
-    rim = ndimage.maximum_filter(mask, 2 * _RIM + 1) & ~mask
+    is_ignored = np.isin(scan.labels[box], list(scan.legend.get(IGNORE, ())))
+    rim = ndimage.maximum_filter(mask, 2 * _RIM + 1) & ~mask & ~is_ignored
     is_measurable = voxels >= _FEWEST_VOXELS and rim.any()
     samples = [(_some(channel[box][mask]), _some(channel[box][rim])) for channel in scan.image if is_measurable]
-    is_ignored = np.isin(scan.labels[box], list(scan.legend.get(IGNORE, ())))
+    if scan.slices:
+        axis = scan.slices.axis
+        skips_slices = skipped_slices_axis(mask.compress(scan.slices.is_known[box[axis]], axis)) is not None
+    else:
+        skips_slices = all(skipped_slices_axis(each) is not None for each in (mask, mask | is_ignored))
     return Drawing(
         blank_share=in_blanks / voxels,
-        skips_slices=all(skipped_slices_axis(each) is not None for each in (mask, mask | is_ignored)),
+        skips_slices=skips_slices,
         is_outline=_is_outline(mask, scan.labels[box]),
         medians=tuple(float(inside[len(inside) // 2]) for inside, _ in samples),
         contrasts=tuple(_chance_of_brighter(inside, around) for inside, around in samples),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import compress
+from statistics import mode
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,11 +27,15 @@ _FAINT_CONTRAST = 0.15
 _LEAST_HOUNSFIELD = 150
 """A contrast agent changes most organs by less."""
 _LOOK = "Look at these cases with fedward data check --html."
+_DECLARE_SKIPPED = 'If only some slices were drawn, add this line to dataset.json: "emptySlices": "undrawn"'
+_DRAW_ALL_LABELS = "These slices have another label, so they count as drawn. Draw all labels on the same slices."
 
 _Drawn = Sequence[tuple[MeasuredCase, Drawing]]
 
 
-def mask_faults(labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase]) -> Iterator[Notice]:
+def mask_faults(
+    labels: Sequence[str], channels: Sequence[str], cases: Sequence[MeasuredCase], *, skips_slices: bool = False
+) -> Iterator[Notice]:
     """Check the labels that are to be learnt, in cases that are in the order of their names."""
     drawn = {
         label: [(case, case.measurement.drawings[label]) for case in cases if label in case.measurement.drawings]
@@ -50,7 +55,7 @@ def mask_faults(labels: Sequence[str], channels: Sequence[str], cases: Sequence[
         where(lambda drawing: drawing.skips_slices),
         NoticeCode.SLICES_SKIPPED,
         "a label has empty slices between drawn ones, where the model would learn to miss it",
-        'Interpolate between the slices in the annotation tool, or give the undrawn slices the label "ignore".',
+        _DRAW_ALL_LABELS if skips_slices else _DECLARE_SKIPPED,
     )
     yield from _about(
         where(lambda drawing: drawing.is_outline),
@@ -79,6 +84,9 @@ def _about(cases: Mapping[str, list[str]], code: NoticeCode, message: str, remed
 def _unusual(drawn: _Drawn, channels: Sequence[str]) -> list[str]:
     """Return the cases in which a label has lost its usual contrast, or has other Hounsfield units."""
     drawn = [(case, drawing) for case, drawing in drawn if drawing.medians and drawing.blank_share <= _MOST_IN_BLANKS]
+    if drawn:  # a label has no contrast in a missing channel, so only cases with the same channels are compared
+        usual = mode(case.lacks for case, _ in drawn)
+        drawn = [(case, drawing) for case, drawing in drawn if case.lacks == usual]
     if len(drawn) < _FEWEST_TO_COMPARE:
         return []
     is_unusual = _has_lost_contrast(np.array([drawing.contrasts for _, drawing in drawn]) - 0.5)

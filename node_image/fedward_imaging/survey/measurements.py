@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 import numpy as np
@@ -95,6 +95,7 @@ class Measurement:
         drawings: of the labels to learn that the scan has.
         edges: None if there are no labels to learn.
         equal_channels: pairs of their positions.
+        has_gaps: whether slices between drawn ones count as undrawn.
     """
 
     spacing: tuple[float, ...]
@@ -109,6 +110,7 @@ class Measurement:
     drawings: Mapping[str, Drawing] = field(default_factory=dict)
     edges: Edges | None = None
     equal_channels: tuple[tuple[int, int], ...] = ()
+    has_gaps: bool = False
 
 
 def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles: int) -> Measurement:
@@ -124,11 +126,13 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     foreground = mask_of(scan, targets)
     box = _nonzero_box(scan.image)
-    moments = _moments(scan, labels)
+    # Sizes and shapes are estimated from masks with their undrawn slices filled in; intensities are not.
+    filled = replace(scan, labels=scan.slices.filled(scan.labels)) if scan.slices else scan
+    moments = _moments(filled, labels)
     divisor = np.maximum(moments[:, 0], 1)
     centres = moments[:, 1] / divisor
     variances = np.maximum(moments[:, 2] / divisor - centres**2, 0)
-    places = _places(scan, labels)
+    places = _places(filled, labels)
     blanks = blank_slices(scan.image) if places else []
     return Measurement(
         spacing=tuple(spacing[:dimensions].tolist()),
@@ -139,10 +143,13 @@ def measure(scan: Scan, labels: Sequence[str], targets: Sequence[str], quantiles
         voxels=moments[:, 0, 0].astype(np.float32),
         centres=(centres * spacing).astype(np.float32),
         spreads=(np.sqrt(variances) * spacing).astype(np.float32),
-        shapes=tuple(_shape(scan, *places[name], spacing[:dimensions]) if name in places else None for name in labels),
+        shapes=tuple(
+            _shape(filled, *places[name], spacing[:dimensions]) if name in places else None for name in labels
+        ),
         drawings={name: measure_drawing(scan, *places[name], blanks) for name in targets if name in places},
-        edges=measure_edges(scan.image, foreground) if targets else None,
+        edges=measure_edges(scan.image, mask_of(filled, targets) if scan.slices else foreground) if targets else None,
         equal_channels=equal_channels(scan.image),
+        has_gaps=scan.slices is not None and scan.slices.has_gaps,
     )
 
 

@@ -45,7 +45,7 @@ def implausible(folder: Folder, channels: Sequence[str], targets: Sequence[str],
     if folder.has_masks:
         notices += _labels(folder, targets, cases)
         notices += _coverage(cases)
-        notices += mask_faults(targets, channels, cases)
+        notices += mask_faults(targets, channels, cases, skips_slices=folder.skips_slices)
         notices += _spacing(cases)
     notices += _masks_among_scans(cases)
     if len(cases[0].measurement.spacing) == 3:  # 2D formats store no orientation, and often no unit
@@ -59,6 +59,7 @@ def _about(cases: _Cases, code: NoticeCode, message: str, remedy: str) -> tuple[
 
 
 def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
+    cases = [case for case in cases if name not in case.lacks]
     scales = {scale: [case for case in cases if case.measurement.channels[index].scale is scale] for scale in Scale}
     message = f"channel {name} has the same value in every voxel"
     remedy = "Export it again, or leave the channel out of data.modalities."
@@ -85,7 +86,7 @@ def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
 def _copied_channels(channels: Sequence[str], cases: _Cases) -> Iterator[Notice]:
     copies = [describe_copies(channels, case.measurement.equal_channels) for case in cases]
     message = listed(sorted(set().union(*copies)), separator=", or ")
-    remedy = "Export the missing sequence. If there is none, remove these cases, or leave it out of data.modalities."
+    remedy = "Export the missing sequence. If there is none, delete the copy: a segmentation job can do without it."
     yield from _about(list(compress(cases, copies)), NoticeCode.CHANNEL_COPIED, message, remedy)
 
 
@@ -102,7 +103,15 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
         yield Notice(NoticeCode.LABEL_NEVER_DRAWN, len(cases), message, remedy, ())
     empty = [case for case in cases if not case.measurement.voxels.any()]
     remedy = "Keep the cases that show nothing to segment; remove those that nobody has labelled yet."
+    if folder.skips_slices and len(cases[0].measurement.spacing) == 3:
+        remedy = (
+            'Because of "emptySlices": "undrawn", an empty mask file is neither learnt nor scored. Draw or remove it.'
+        )
     yield from _about(empty, NoticeCode.LABEL_MAP_EMPTY, "the label map holds only background", remedy)
+    if folder.skips_slices and not any(case.measurement.has_gaps for case in cases):
+        message = 'dataset.json has "emptySlices": "undrawn", but no mask has an empty slice between two drawn ones'
+        remedy = "If the masks are complete, remove that line. If not, draw several parallel slices of each scan."
+        yield Notice(NoticeCode.FIELDS_NOT_APPLIED, 1, message, remedy)
 
 
 def _coverage(cases: _Cases) -> Iterator[Notice]:

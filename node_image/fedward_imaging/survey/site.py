@@ -18,7 +18,12 @@ from fedward_imaging.datasets.discovery.account import Account, account_of
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, walk, wanted_channels
-from fedward_imaging.datasets.names import missing_channels
+from fedward_imaging.datasets.incomplete import (
+    check_offered,
+    incomplete_notices,
+    lacking_channels,
+    with_incomplete_cases,
+)
 from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.splits.notices import Notice, notices_of
 from fedward_imaging.datasets.splits.set_aside import set_aside
@@ -38,6 +43,7 @@ from fedward_imaging.survey.measurements import Measurement, measure
 from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
@@ -107,6 +113,7 @@ def survey(
     task: BuiltInTask | None = None,
     any_task: bool = False,
     progress: Callable[[int], None] | None = None,
+    may_lack_channels: bool = False,
 ) -> Survey:
     """Read every case once, unless its patient has opted out.
 
@@ -124,6 +131,7 @@ def survey(
         any_task: without `targets`, survey a folder that has no masks for classification, and also count the classes
             of one that has.
         progress: called with the number of all cases after each one that was measured.
+        may_lack_channels: a case with masks is usable although it lacks a channel.
 
     Raises:
         RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the data set.
@@ -137,6 +145,9 @@ def survey(
         return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
     folder = find_folder(root, layout, targets, any_task=any_task, task=task)
     channels = _channels(folder, data)
+    if may_lack_channels and folder.has_masks:
+        folder = with_incomplete_cases(folder, channels)
+    check_offered(folder, channels)
     labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
 
@@ -158,9 +169,13 @@ def survey(
         for each, patient, side in zip(checked, patients, sides, strict=True)
         if side and side != TEST and each.kept is not None
     ]
-    cases = [MeasuredCase(case.name, patient, measurement) for case, patient, (measurement, _) in used]
+    cases = [
+        MeasuredCase(case.name, patient, measurement, lacking_channels(case, channels))
+        for case, patient, (measurement, _) in used
+    ]
     members: Members = [(case, patient) for case, patient, _ in used]
     notices = notices_of(folder, checked, data)
+    notices += incomplete_notices((each.case for each in checked if each.is_usable), channels)
     notices += [each for each in implausible(folder, channels, labels, cases) if not _is_repeated(each, notices)]
     counted = shareable_targets(folder) if min_cases and not targets else folder.targets
     named = without_rare_findings(folder, counted, members, min_cases)
@@ -262,9 +277,7 @@ def _channels(folder: Folder, data: Data) -> tuple[str, ...]:
         return folder.channels
     wanted = wanted_channels(data)
     # Colour pictures can also be read as grey.
-    offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images)])
-    if absent := [channel for channel in wanted if channel not in offered]:
-        raise missing_channels(absent, folder.channels, offered)
+    offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images), *wanted])
     return tuple(channel for channel in offered if channel in wanted)
 
 
@@ -298,12 +311,15 @@ def problems_of(checked: Sequence[Checked[Any]], unopened: int) -> list[Notice]:
     groups = defaultdict(list)
     for each in checked:
         if each.problem is not None:
-            groups[each.problem.reason.value, each.problem.detail].append(each.case.name)
+            groups[each.problem.reason.value, each.problem.detail].append(each.case)
     problems = []
-    for (code, detail), names in sorted(groups.items()):
+    for (code, detail), cases in sorted(groups.items()):
         # The reader puts its advice after a semicolon.
         message, _, advice = detail.partition("; ")
-        problems.append(Notice(code, len(names), message, advice or _REMEDIES.get(code, _OTHER_REMEDY), tuple(names)))
+        remedy = advice or _REMEDIES.get(code, _OTHER_REMEDY)
+        unread = listed(path.name for case in cases for path in case.unread_images)
+        names = tuple(case.name for case in cases)
+        problems.append(Notice(code, len(names), message, remedy, names, f"Not read: {unread}" if unread else ""))
     if unopened:
         code = Problem.FOLDER_UNREADABLE
         problems.append(Notice(code, unopened, "folders cannot be opened", _REMEDIES[code], ()))

@@ -24,11 +24,12 @@ _CONSISTENT = 0.75
 
 @dataclass(frozen=True, slots=True)
 class MeasuredCase:
-    """A usable case, with its labels measured in the order of `Folder.label_values`."""
+    """A usable case, with its labels measured in the order of `Folder.label_values`, and the channels that it lacks."""
 
     name: str
     patient: str
     measurement: Measurement
+    lacks: tuple[str, ...] = ()
 
 
 def summarise(
@@ -54,6 +55,17 @@ def summarise(
     min_cases = max(min_cases, 1)
     if not cases or is_small_group(_patients(cases), min_cases):
         return None
+    measured = []
+    incomplete = []
+    for index, name in enumerate(channels):
+        holders = [case for case in cases if name not in case.lacks]
+        is_rare = _patients(holders) < min_cases
+        if not is_rare:
+            measured.append(_channel(name, index, holders, min_cases))
+        if is_rare or _patients(case for case in cases if name in case.lacks) >= min_cases:
+            incomplete.append(name)
+    if not measured:
+        return None
     spacings = [case.measurement.spacing for case in cases]
     labels = [_label(folder, name, index, cases, min_cases) for index, name in enumerate(folder.label_values)]
     declares_overlap = share_values(folder.labels)
@@ -72,7 +84,8 @@ def summarise(
         coarse_spacing=percentile(spacings, 90),
         extent=percentile([case.measurement.extent for case in cases], 50),
         nonzero_fraction=round(float(np.median([case.measurement.nonzero_fraction for case in cases])), 2),
-        channels=tuple(_channel(name, index, cases, min_cases) for index, name in enumerate(channels)),
+        channels=tuple(measured),
+        incomplete_channels=tuple(incomplete),
         labels=tuple(label for label in labels if _may_be_named(folder, label.name, cases, min_holders)),
         overlapping=declares_overlap or masks_overlap,
         sided_axes=_sided_axes(cases, min_cases),

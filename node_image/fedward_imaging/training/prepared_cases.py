@@ -167,7 +167,7 @@ def _key(settings: object, case: Case) -> str:
         return ""
     # Unlike the time of modification, that of the last change cannot be set back by a copy.
     versions = [(each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in files]
-    parts = (case.name, case.images, case.label, case.masks, case.classes, case.fault)
+    parts = (case.name, case.images, case.label, case.masks, case.classes, case.fault, case.skips_slices)
     return hashlib.sha256(ascii((settings, parts, versions)).encode()).hexdigest()
 
 

@@ -54,7 +54,8 @@ def _survey(data: Path, layout: str, *, with_statistics: bool) -> Report:
     if layout == "files":
         return Report(inspect(data, layout))
     try:
-        found = survey(data, layout=layout, min_cases=max(int(os.environ[MIN_CASES_VARIABLE]), 1), any_task=True)
+        min_cases = max(int(os.environ[MIN_CASES_VARIABLE]), 1)
+        found = survey(data, layout=layout, min_cases=min_cases, any_task=True, may_lack_channels=True)
     except RefusedError:
         return Report(inspect(data, layout))  # with the obstacle
     warnings: Counter[str] = Counter()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Collection
 
 _CHANNELS = {"t1ce": "t1c", "t1gd": "t1c", "t1": "t1n", "t1w": "t1n", "t2": "t2w", "flair": "t2f"}
 _CT_WORD = re.compile(r"(c|ce|nc|ne|ld|hr|md|d)?ct(a|pa|ca|ac|res|scan)?|hu|hounsfield")
@@ -25,3 +26,13 @@ def is_ct(channel: str) -> bool:
         return False
     letters = "".join(words)
     return "computedtomography" in letters or any(map(_CT_WORD.fullmatch, [letters, *words]))
+
+
+def may_be_missing(absent: Collection[str], own: Collection[str], wanted: Collection[str]) -> bool:
+    """Return whether a data set with its `own` channels just lacks some of the `wanted` ones.
+
+    If it has another channel instead, that may be the same under another name. Colours are never missing, and
+    channels that are only numbered do not show which one is.
+    """
+    is_unnamed = any(re.fullmatch(r"red|green|blue|.*_\d+|image", name) for name in absent)
+    return not is_unnamed and set(own) < set(wanted)

@@ -138,7 +138,10 @@ def _channels(sites: _Sites) -> Iterator[Difference]:
     lacking = tuple(site for site in sites if any(site not in found for found in channels.values()))
     if lacking:
         names = {site: " + ".join(sorted(channel.name for channel in each.channels)) for site, each in sites.items()}
-        remedy = "Give equal channels one name in dataset.json, or set data.modalities to those that all sites have."
+        remedy = (
+            "Give equal channels one name in dataset.json. If a site has no such scans, an automatic segmentation job "
+            "trains with what there is; for other jobs, set data.modalities to those that all sites have."
+        )
         yield Difference(NoticeCode.CHANNELS_DIFFER, lacking, f"the channels are {_by_site(names)}", remedy)
     for name, found in channels.items():
         yield from _intensities(name, found)

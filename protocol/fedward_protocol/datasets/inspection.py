@@ -30,6 +30,7 @@ PARTS_VARIABLE = "FEDWARD_INSPECTION_PARTS"
 
 LONGEST_OPT_OUT_MESSAGE = 1000
 
+_LATER_FIELDS = ("targets", "incomplete_channels")
 _FIRST_COLUMNS = ("name", "value", "drawn", "cases")
 _LONGEST_UNPACKED = 1 << 19
 
@@ -177,8 +178,7 @@ def pack_statistics(statistics: Statistics) -> str:
     # Columns compress better than rows.
     columns = {name: [getattr(label, name) for label in statistics.labels] for name in LabelStatistics.model_fields}
     document = statistics.model_dump(mode="json") | {"labels": {name: columns.pop(name) for name in _FIRST_COLUMNS}}
-    if "targets" in document:
-        columns["targets"] = document.pop("targets")
+    columns |= {name: document.pop(name) for name in _LATER_FIELDS if name in document}
     texts = [json.dumps(each, separators=(",", ":"), ensure_ascii=False) for each in (document, columns)]
     return base64.b85encode(b"".join(zlib.compress(text.encode(), level=9) for text in texts)).decode()
 
@@ -191,8 +191,7 @@ def unpack_statistics(packed: str) -> Statistics | None:
         columns = {name: later[name] for name in LabelStatistics.model_fields if name in later}
         columns |= dict(document["labels"])
         document["labels"] = [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
-        if "targets" in later:
-            document["targets"] = later["targets"]
+        document |= {name: later[name] for name in _LATER_FIELDS if name in later}
         return Statistics.model_validate(document)
     except (ValueError, TypeError, KeyError, RecursionError, zlib.error):
         return None

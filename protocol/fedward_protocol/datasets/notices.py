@@ -29,6 +29,7 @@ class NoticeCode(StrEnum):
     STRAY_PIXELS = "StrayPixels"
     PALETTES_DIFFER = "PalettesDiffer"
     CHANNEL_COPIED = "ChannelCopied"
+    CHANNEL_MISSING = "ChannelMissing"
     LABEL_ON_BLANK = "LabelOnBlank"
     LABEL_INTENSITY_UNUSUAL = "LabelIntensityUnusual"
     SLICES_SKIPPED = "SlicesSkipped"

@@ -90,6 +90,12 @@ class Statistics(Frozen):
         exclude_if=lambda targets: not targets,
         description="What can be classified",
     )
+    incomplete_channels: tuple[Annotated[str, Field(max_length=32)], ...] = Field(
+        default_factory=tuple,
+        max_length=16,
+        exclude_if=lambda channels: not channels,
+        description="Channels that the data set declares, and that some or all of its cases lack",
+    )
 
     @property
     def is_in_pixels(self) -> bool:

@@ -51,7 +51,7 @@ _QUESTIONS = {
         "Ask the hospital which value stands for which label. The model follows the majority of all cases, so if this "
         "hospital is right, ask the others."
     ),
-    Cause.SKIPPED: "Ask the hospital whether it drew every slice.",
+    Cause.SKIPPED: 'If the hospital drew only some slices, ask it to add "emptySlices": "undrawn" to its dataset.json.',
 }
 
 

@@ -268,6 +268,32 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    channel_dropout: (
+        Annotated[
+            float,
+            Field(
+                ge=0,
+                le=0.5,
+                description="Probability with which each channel is left out of a crop, such as 0.15. Above 0, cases "
+                "may lack channels, in training and in prediction",
+            ),
+            AppliesTo(SEGMENTATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
+    initial_outputs: (
+        Annotated[
+            tuple[RegionName, ...],
+            Field(
+                min_length=1,
+                max_length=MOST_REGIONS + 1,
+                description="What each output of model.initial stands for, if this job has other regions; the "
+                "regions that both have keep their weights. An automatic job fills this in",
+            ),
+            AppliesTo(SEGMENTATION, bundles=False),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     warmup_steps: (
         Annotated[
             int, Field(ge=0, le=10_000, description="Steps at the start of each round in which the learning rate rises")

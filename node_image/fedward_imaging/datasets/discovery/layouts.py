@@ -97,6 +97,9 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
     )
     folder = check_masks(folder)
     folder = with_colours(folder)
+    if description.skips_slices:
+        folder = replace(folder, cases=tuple(replace(case, skips_slices=True) for case in folder.cases))
+        folder = folder.with_source("slices", "those without any label count as not drawn")
     folder = with_test_scans(folder, description)
     return _with_patients_and_split(folder, description, files)
 

@@ -10,9 +10,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedward_autoconfig.footprint import ScanSize
-from fedward_imaging.datasets.cases import IGNORE, Case, Folder, Labels, Volume
+from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Case, Folder, Labels, Volume
+from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
+from fedward_imaging.datasets.voxels.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
@@ -35,6 +37,7 @@ class Scan:
         legend: the values in `labels` by label. Where masks overlap, a value belongs to several labels.
         findings: what deserves a warning.
         is_turned: `Grid.is_turned` of the first channel's file; set for classification only.
+        slices: which are known, if the data set has undrawn ones. The others have the label `IGNORE`.
     """
 
     image: NDArray[np.float32]
@@ -43,6 +46,7 @@ class Scan:
     legend: Labels = field(default_factory=dict)
     findings: frozenset[NoticeCode] = frozenset()
     is_turned: bool = False
+    slices: DrawnSlices | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +78,8 @@ def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
 
 def size_of(case: Case, channels: Sequence[str]) -> ScanSize:
     """Return the size of a case by the header of its first channel; one voxel if that cannot be read."""
-    volume = case.images.get(channels[0]) or case.images.get(plain_channel(channels[0])) if channels else None
+    volumes = (case.images.get(name) or case.images.get(plain_channel(name)) for name in channels)
+    volume = next(filter(None, volumes), None)
     grid = read_grid(volume.path) if volume and not case.fault else None
     if grid is None:
         return ScanSize((1, 1, 1), (1.0, 1.0, 1.0))
@@ -107,7 +112,20 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
         labels = labels.copy(order="F")
     if _has_label_for_background(labels, label_map.legend):
         findings.add(NoticeCode.LABEL_COVERS_MOST)
-    return Scan(image, labels, reference.affine, label_map.legend, frozenset(findings))
+    scan = Scan(image, labels, reference.affine, label_map.legend, frozenset(findings))
+    has_undrawn_slices = case.skips_slices and labels.shape[2] > 1 and not case.is_blank
+    return _ignoring_undrawn_slices(scan, label_map.present) if has_undrawn_slices else scan
+
+
+def _ignoring_undrawn_slices(scan: Scan, present: frozenset[int]) -> Scan:
+    ignored = scan.legend.get(IGNORE, frozenset())
+    is_unlabelled = np.isin(scan.labels, [0, *ignored])
+    slices = find_drawn_slices(~is_unlabelled, np.linalg.norm(scan.affine[:3, :3], axis=0).tolist())
+    taken = present.union(*scan.legend.values())
+    value = min(ignored) if ignored else next(each for each in range(1, MOST_LABELS) if each not in taken)
+    labels = scan.labels.copy(order="F")
+    np.moveaxis(labels, slices.axis, 0)[~slices.is_known] = value
+    return replace(scan, labels=labels, legend={**scan.legend, IGNORE: ignored | {value}}, slices=slices)
 
 
 def _has_label_for_background(labels: NDArray[np.uint16], legend: Labels) -> bool:
@@ -136,22 +154,27 @@ def _read_channels(
 ) -> tuple[NDArray[np.float32], ImageFile]:
     """Return the image, and the first channel's file without its voxels."""
     channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
-    if missing := [channel for channel in channels if channel not in case.images]:
-        raise RefusedError(Reason.MODALITY_MISSING, f"a case has no {', '.join(missing)}; add or rename the file")
-    path = case.images[channels[0]].path
+    missing = lacking_channels(case, channels)
+    if missing and not (case.may_lack_channels and len(missing) < len(channels)):
+        raise _without(case, missing)
+    first = next(channel for channel in channels if channel not in missing)
+    path = case.images[first].path
     file = read_file(path)
     reference = replace(file, values=np.empty(0))
     shape = file.grid.to_ras(file.values).shape[:3]
     # X varies fastest, as in the files: reordering a large scan takes longer than reading it.
     image = np.moveaxis(np.empty((*shape, len(channels)), np.float32, order="F"), 3, 0)
     for channel, target in zip(channels, image, strict=True):
+        if channel in missing:
+            target[...] = 0
+            continue
         volume = case.images[channel]
         if volume.path != path:
             path = volume.path
             file = read_file(path)
         if file.segments:
             raise unreadable(f"{channel} is a segmentation; give the scan that it was drawn on")
-        aligned = replace(file, values=align(file, reference, (channel, channels[0]), findings))
+        aligned = replace(file, values=align(file, reference, (channel, first), findings))
         with np.errstate(over="ignore"):
             target[...] = reference.grid.to_ras(_channel(aligned, volume, channel, findings))
         if file.values.dtype.kind == "f":
@@ -159,6 +182,14 @@ def _read_channels(
     if not image.any():
         raise unreadable("all images of a case are empty; export them again")
     return image, reference
+
+
+def _without(case: Case, missing: Sequence[str]) -> RefusedError:
+    cause = f"a case has no {', '.join(missing)}"
+    if not case.unread_images:
+        return RefusedError(Reason.MODALITY_MISSING, f"{cause}; add or rename the file")
+    remedy = "if it is the missing scan, name it like the other files, and otherwise move it out of the folder"
+    return RefusedError(Reason.MODALITY_MISSING, f"{cause}, but it has an image file that is not read; {remedy}")
 
 
 def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCode]) -> NDArray[Any]:

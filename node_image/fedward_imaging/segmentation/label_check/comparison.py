@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, spread_voxels
 from fedward_imaging.segmentation.inference import Segmentation
-from fedward_imaging.slice_gaps import skipped_slices_axis
+from fedward_imaging.slice_gaps import skipped_slices_axis, slicing_axis
 from fedward_protocol.label_check.evidence import Cause
 
 Floats: TypeAlias = NDArray[np.float64]
@@ -108,11 +108,6 @@ def compare(
     is_marked = (parts == INSIDE).any(axis=1) | (parts == UNKNOWN).all(axis=1)
     has_gaps = skipped_slices_axis(is_marked[truth]) is not None
     return Comparison(overlaps.drawn, overlaps.predicted, dice, np.nan_to_num(confidence), trials, has_gaps)
-
-
-def slicing_axis(spacing: Sequence[float]) -> int:
-    """Return the axis along which a volume was probably sliced: its spacing stands out, or else it is the last."""
-    return max(reversed(range(3)), key=lambda axis: round(abs(spacing[axis] - sorted(spacing)[1]), 2))
 
 
 class _Overlaps:

@@ -20,7 +20,7 @@ from fedward_imaging.label_check.pictures import MOST_CASES, Section
 from fedward_imaging.label_check.ranking import Doubt, by_patient
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, Item, original_parts
 from fedward_imaging.segmentation.inference import Segmentation, segment_without_postprocessing
-from fedward_imaging.segmentation.label_check.comparison import Comparison, compare, slicing_axis
+from fedward_imaging.segmentation.label_check.comparison import Comparison, compare
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of, region_doubts
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_imaging.segmentation.loading import worker_count
@@ -29,6 +29,7 @@ from fedward_imaging.segmentation.preparation import Origin
 from fedward_imaging.segmentation.resampling import source_box
 from fedward_imaging.segmentation.slice_network import SIZE_MULTIPLE, SliceNetwork
 from fedward_imaging.segmentation.specification import has_slice_network, slice_axis, volume_patch
+from fedward_imaging.slice_gaps import slicing_axis
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import Plan
 

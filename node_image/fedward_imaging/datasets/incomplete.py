@@ -1,0 +1,95 @@
+"""Decide which cases may be read although they lack a channel. A missing file must not hide a misnamed one."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Folder, Notice
+from fedward_imaging.datasets.files import distinct_images, walk
+from fedward_imaging.datasets.names import missing_channels, plain_channel, stem_of
+from fedward_imaging.datasets.words import pieces_of, words_of
+from fedward_imaging.io.formats import is_unread_image
+from fedward_protocol.datasets.channels import may_be_missing
+from fedward_protocol.datasets.notices import NoticeCode
+
+
+def lacking_channels(case: Case, channels: Iterable[str]) -> tuple[str, ...]:
+    """Return the channels for which a case has no file."""
+    return tuple(name for name in channels if name not in case.images and plain_channel(name) not in case.images)
+
+
+def check_offered(folder: Folder, channels: Sequence[str]) -> None:
+    """Refuse channels that a data set does not know, unless it may lack them and has no other that could be meant.
+
+    Raises:
+        RefusedError: MODALITY_MISSING, with the channels that were found.
+    """
+    offered = dict.fromkeys([*folder.channels, *(name for case in folder.cases for name in case.images)])
+    absent = [name for name in channels if name not in offered and plain_channel(name) not in offered]
+    if absent and not (folder.may_lack_channels and may_be_missing(absent, folder.channels, channels)):
+        raise missing_channels(absent, folder.channels, offered)
+
+
+def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
+    """Return a data set in which a case may lack some of these channels, if no unread image could be one of them."""
+    assert folder.root is not None
+    folder = replace(folder, may_lack_channels=True)
+    if not any(lacking_channels(case, channels) for case in folder.cases):
+        return folder
+    # A misnamed file can have become a case of its own, which then has no labels.
+    labelled = [case for case in folder.cases if case.is_labelled]
+    used = {path for case in (*labelled, *folder.test_cases) for path in case.files}
+    files, _ = walk(folder.root)
+    unread = [path for path in images_among(files) if path not in used]
+    allowed = iter(allow_missing(labelled, channels, unread))
+    return replace(folder, cases=tuple(next(allowed) if case.is_labelled else case for case in folder.cases))
+
+
+def images_among(files: Sequence[Path]) -> list[Path]:
+    """Return the files that could be meant as a channel, also those in a format that is not read."""
+    return [*distinct_images(files), *(path for path in files if is_unread_image(path.name))]
+
+
+def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequence[Path]) -> list[Case]:
+    """Let each case lack channels, or else give it the `unread` images that bear its name or lie in its own folder."""
+    owners = defaultdict(set)
+    for case in cases:
+        for path in case.image_files:
+            owners[path.parent].add(case.name)
+    spelt = {path: _spelling(stem_of(path.name)) for path in unread}
+
+    def decide(case: Case) -> Case:
+        if not 0 < len(lacking_channels(case, channels)) < len(channels):
+            return case
+        name = _spelling(Path(case.name).name)
+        suspects = tuple(path for path in unread if name in spelt[path] or owners.get(path.parent) == {case.name})
+        return replace(case, may_lack_channels=not suspects, unread_images=suspects)
+
+    return [decide(case) for case in cases]
+
+
+def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[Notice]:
+    """Return a warning for each combination of channels that some usable cases lack."""
+    groups = defaultdict(list)
+    for case in cases:
+        if lacking := lacking_channels(case, channels):
+            groups[lacking].append(case.name)
+    remedy = (
+        "If these scans were taken, add their files. If not, an automatic segmentation job trains with what there is. "
+        "Other jobs use such cases only with training.channelDropout."
+    )
+    notices = []
+    for lacking, names in groups.items():
+        found = ", ".join(name for name in channels if name not in lacking)
+        message = f"cases have files for {found}, but none for {', '.join(lacking)}"
+        notices.append(Notice(NoticeCode.CHANNEL_MISSING, len(names), message, remedy, tuple(names)))
+    return notices
+
+
+def _spelling(name: str) -> str:
+    """Return a name without its case, separators and leading zeros, in a form that matches only whole words."""
+    pieces = (piece.lstrip("0") or "0" for word in words_of(name) for piece in pieces_of(word))
+    return f" {' '.join(pieces)} "
