@@ -87,6 +87,7 @@ DATA_SETS: Mapping[str, tuple[str, Callable[[Path, Path], Sites]]] = {
     "ultrasound": ("breast-ultrasound", of_hospitals),
     "heart": ("heart", of_hospitals),
     "brain": ("brain-tumour", of_hospitals),
+    "head-neck": ("head-neck", of_folders),
     "vessels": ("vessels", _of_one_collection),
     "brain-thin": ("brain-tumour", _with_thin_slices),
     "hippocampus": ("hippocampus", _of_hippocampus),

@@ -160,15 +160,25 @@ def result_of(name: str, arm: Arm, folder: Path, sites: Mapping[str, Path]) -> d
             seconds = cpu_seconds(
                 "-m", "bench.plain_slices", allowed, find_weights(RESNET_18), images, found, *sites.values()
             )
+            dice = scores_in(found, sites)
         else:
             options = [f"--site={site}={path}" for site, path in arm.sites.items()]
             options += [f"--set={key}={json.dumps(value)}" for key, value in arm.settings.items()]
             variables = releases.environment(arm.release) if arm.release else {}
             seconds = cpu_seconds(*FEDWARD, "run", *options, "--out", folder / name, **variables)
-            cpu_seconds(*FEDWARD, "predict", folder / name, images, "--out", found, "--overwrite", **variables)
-        dice = {site: score(site, test, found) for site, test in test_folders(sites).items()}
+            dice = dice_of(folder / name, images, found, sites, **variables)
         stored.write_text(json.dumps({"seconds": seconds, "dice": dice}))
     return json.loads(stored.read_text())
+
+
+def dice_of(run: Path, images: Path, found: Path, sites: Sites, **variables: str) -> Scores:
+    """Predict the test images with a run's model, and score the results."""
+    cpu_seconds(*FEDWARD, "predict", run, images, "--out", found, "--overwrite", **variables)
+    return scores_in(found, sites)
+
+
+def scores_in(found: Path, sites: Sites) -> Scores:
+    return {site: score(site, test, found) for site, test in test_folders(sites).items()}
 
 
 def length_of(arm: Arm, federated: Plan, sites: Mapping[str, Path]) -> dict[str, int]:
@@ -195,6 +205,8 @@ def test_images(sites: Mapping[str, Path], folder: Path) -> Path:
     for name, test in test_folders(sites).items():
         for file in test.glob("imagesTr/*"):
             shutil.copyfile(file, folder / f"{name}-{file.name}")
+        for file in test.glob("*/ct.nii.gz"):
+            shutil.copyfile(file, folder / f"{name}-{file.parent.name}.nii.gz")
     return folder
 
 
@@ -203,10 +215,11 @@ def score(site: str, test: Path, out: Path) -> dict[str, float]:
     found = find_cases(test)
     scores: dict[str, list[float]] = {}
     for case, patient in zip(found.cases, case_patients(found, DATA), strict=True):
-        truth, predicted = read(case.label.path), read(out / f"{site}-{case.label.path.name}")
-        for value in np.union1d(truth[truth > 0], predicted[predicted > 0]):
-            both = np.sum((truth == value) & (predicted == value))
-            scores.setdefault(patient, []).append(2 * both / (np.sum(truth == value) + np.sum(predicted == value)))
+        predicted = read(out / f"{site}-{case.label.path.name if case.label else f'{case.name}.nii.gz'}")
+        for label, value in found.label_values.items():
+            truth = read(case.label.path) == value if case.label else read(case.masks[label].path) > 0
+            if size := np.sum(truth) + np.sum(predicted == value):
+                scores.setdefault(patient, []).append(2 * np.sum(truth & (predicted == value)) / size)
     return {patient: float(np.mean(values)) for patient, values in scores.items()}
 
 

@@ -43,15 +43,15 @@ def spoil_masks(site: Path, fault: str) -> list[str]:
     """Change a site's masks, and return the cases that got those of another case."""
     cases = find_cases(site).cases
     if fault != REPLACED:
-        for path in (path for case in cases for path in _mask_files(case).values()):
-            _write(path, FAULTS[fault](read(path)))
+        for path in (path for case in cases for path in mask_files(case).values()):
+            write_mask(path, FAULTS[fault](read(path)))
         return []
     chosen = _chosen(len(cases))
     for index in chosen:
-        others = _mask_files(cases[(index + len(cases) // 2) % len(cases)])
-        for label, path in _mask_files(cases[index]).items():
+        others = mask_files(cases[(index + len(cases) // 2) % len(cases)])
+        for label, path in mask_files(cases[index]).items():
             other = read(others[label])
-            _write(path, ndimage.zoom(other, np.divide(read(path).shape, other.shape), order=0))
+            write_mask(path, ndimage.zoom(other, np.divide(read(path).shape, other.shape), order=0))
     return [cases[index].name for index in chosen]
 
 
@@ -74,11 +74,11 @@ def _chosen(cases: int) -> list[int]:
     return np.random.default_rng(0).choice(cases, math.ceil(_REPLACED_SHARE * cases), replace=False).tolist()
 
 
-def _mask_files(case: Case) -> dict[str, Path]:
+def mask_files(case: Case) -> dict[str, Path]:
     return {"": case.label.path} if case.label else {label: each.path for label, each in case.masks.items()}
 
 
-def _write(path: Path, mask: np.ndarray) -> None:
+def write_mask(path: Path, mask: np.ndarray) -> None:
     if path.suffix == ".png":
         Image.fromarray(mask.astype(np.uint8)).save(path)
     else:

@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
@@ -17,6 +19,7 @@ from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _COPY = "from the job that trained it, copy"
+_NEW_LOGIT_GAP = 3
 _MOST_LEFT_OUT = 0.25
 """Share of a model's values in its input and output layers. Weights that differ in more are of another network."""
 
@@ -39,10 +42,12 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     if task and task.needs_bundle:
         found = _without_bundling(found, own)
     left_out = _other_channels(own, found)
+    _check_trained(left_out, own, found, plan)
+    regrouped = _outputs_by_name(left_out, own, found, plan)
+    left_out = [name for name in left_out if name not in regrouped]
     if left_out:
-        _check_trained(left_out, own, found, plan)
         sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
-    weights = found | {name: own[name] for name in left_out} | profiles
+    weights = found | {name: own[name] for name in left_out} | regrouped | profiles
     # A job that trains votes again, perhaps on other regions. One that only evaluates must score the same model.
     if found_votes is not None and not plan["rounds"]["count"]:
         if votes is not None and votes.shape == found_votes.shape:
@@ -94,6 +99,30 @@ def _other_channels(own: Arrays, found: Arrays) -> list[str]:
             return []
     is_little = sum(own[name].size for name in names) <= _MOST_LEFT_OUT * sum(each.size for each in own.values())
     return names if is_little else []
+
+
+def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> Arrays:
+    """Return the output layers among some tensors, with the earlier weights of each output that both models have.
+
+    With softmax, a new output starts as a less likely copy of the background, so that no prediction changes at first.
+    """
+    before = plan.get("training", {}).get("initialOutputs")
+    if not before:
+        return {}
+    after = plans.Plan.model_validate(plan).output_names
+    regrouped = {}
+    for name in names:
+        # A sub-pixel convolution has several rows for each output.
+        rows, rest = divmod(len(own[name]), len(after))
+        if rest or found[name].shape != (rows * len(before), *own[name].shape[1:]):
+            continue
+        earlier = dict(zip(before, np.split(found[name], len(before)), strict=True))
+        fresh = np.split(own[name], len(after))
+        if before[0] == after[0] == "background":
+            is_bias = own[name].ndim == 1
+            fresh = [earlier["background"] - (_NEW_LOGIT_GAP if is_bias else 0)] * len(after)
+        regrouped[name] = np.concatenate([earlier.get(output, new) for output, new in zip(after, fresh, strict=True)])
+    return regrouped
 
 
 def _check_trained(left_out: Sequence[str], own: Arrays, found: Arrays, plan: Mapping[str, Any]) -> None:

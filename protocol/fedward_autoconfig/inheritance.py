@@ -139,6 +139,8 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
         theirs |= _arguments(earlier.plan, plan)
     if not only_evaluates:  # the weights are the same without it
         own.pop("model.network.args.mirror_axis", None)
+    if plan.training.initial_outputs:  # the task has its own words for a change of regions
+        own.pop("data.regions", None)
     warnings = [
         f"{field} is {_shown(value)}, but model.initial has {_shown(theirs[field])}, so {effect}"
         for field, value in own.items()

@@ -6,7 +6,7 @@ import itertools
 import re
 import unicodedata
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
@@ -82,7 +82,7 @@ def _declared(pool: Pool) -> Regions:
             if len(synonyms := _find([spelling], site)) > 1:
                 groups[spelling] += synonyms
     members = [list(dict.fromkeys(label.name for label in group)) for group in groups.values()]
-    names = _region_names([group[0] for group in groups.values()])
+    names = name_regions([group[0] for group in groups.values()])
     return dict(zip(names, members, strict=True))
 
 
@@ -121,10 +121,10 @@ def _check_labels(regions: Regions, pool: Pool) -> None:
             )
 
 
-def _region_names(labels: Sequence[LabelStatistics]) -> list[str]:
+def name_regions(labels: Sequence[LabelStatistics], beside: Iterable[str] = ()) -> list[str]:
     """Return valid names that differ in more than case; the label's value tells apart those that would not."""
     stems = [_ascii_name(label) for label in labels]
-    counts = Counter(stem.lower() for stem in ["background", *stems])
+    counts = Counter(stem.lower() for stem in ["background", *beside, *stems])
     taken = set(counts)
     names = []
     for stem, label in zip(stems, labels, strict=True):

@@ -9,6 +9,7 @@ from fedward_autoconfig.channels import choose_channels
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.earlier import EarlierModel, inherit_field, names_brats
 from fedward_autoconfig.geometry import choose_geometry, follow_picture_size
+from fedward_autoconfig.growth import add_new_labels, growth_cautions, keep_common_outputs
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.postprocessing import choose_postprocessing
 from fedward_autoconfig.prediction_checks import choose_prediction_checks
@@ -75,9 +76,10 @@ def _dropped_metric(job: Settings) -> Iterator[tuple[str, str]]:
 
 
 def segmentation_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
-    """Warn of a grid that is too coarse for a label."""
+    """Warn of a grid that is too coarse for a label, and of labels that differ from those of `model.initial`."""
     if too_coarse := ceiling_warning(plan, sites):
         yield too_coarse
+    yield from growth_cautions(plan, sites)
 
 
 def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistics]) -> bool:
@@ -89,7 +91,7 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
         fits = all(are_brats)
     else:
         fits = all(declares_labels(site, regions) for site in sites) if sites else not names_brats(draft)
-    if draft.get("data.regions") is None:
+    if draft.get("data.regions") is None and not (fits and regions and add_new_labels(draft, regions, sites)):
         if not (fits or draft.only_evaluates):
             return False
         inherit_field(draft, "data.regions", regions)
@@ -99,6 +101,8 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
             inherit_field(draft, "data.labelValues", earlier.data.label_values)
     names = draft.get("data.regions") or BRATS_REGIONS
     has_same_outputs = set(names) == set(regions or BRATS_REGIONS)
+    if sites and not has_same_outputs:
+        keep_common_outputs(draft, earlier)
     if has_same_outputs or draft.only_evaluates:
         inherit_field(draft, "training.activation", earlier.training.activation or "sigmoid")
     # As in `choose_postprocessing`: with noise or frozen tensors, a job that trains cannot vote.

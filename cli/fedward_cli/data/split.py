@@ -17,6 +17,7 @@ from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
 from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
+from fedward_imaging.datasets.incomplete import with_incomplete_cases
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
 from fedward_imaging.datasets.splits.notices import notices_of
@@ -103,6 +104,7 @@ def split_dataset(
 
     try:
         folder = find_folder(source, layout, wanted_targets(targets), any_task=True)
+        folder = with_incomplete_cases(folder, folder.channels)
         classes, notices = _classes(source, folder, layout)
         if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")

@@ -20,6 +20,7 @@ from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
 from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.incomplete import with_incomplete_cases
 from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.tables.columns import has_column
@@ -186,6 +187,7 @@ def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str
     try:
         targets = dict.fromkeys(source.folder.targets, ())
         copy = find_classified(target, targets) if targets else find_cases(target)
+        copy = with_incomplete_cases(copy, copy.channels)
         read_case(copy, copy.cases[0], copy.channels)
         if source.classes and not source.classes.are_read_back(cases, target):
             raise refusal("its classes differ")

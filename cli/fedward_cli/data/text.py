@@ -144,8 +144,9 @@ def _account(account: Account) -> Iterator[str]:
         yield _row("example", "; ".join(f"{part} {text}" for part, text in account.example.items()))
     if account.columns:
         yield _row("columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items()))
-    if "classes" in account.sources:
-        yield _row("classes", account.sources["classes"])
+    for topic in ("classes", "slices"):
+        if topic in account.sources:
+            yield _row(topic, account.sources[topic])
     yield _row("split", account.sources["split"])
     for group in account.groups(Role.UNUSED):
         yield _row(group.role, str(group))

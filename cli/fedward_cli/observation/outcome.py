@@ -121,6 +121,7 @@ def result_of(
             quorum=plan.rounds.quorum,
             colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
             has_initial_weights=plan.model.initial is not None,
+            may_lack_channels=bool(plan.training.channel_dropout),
         ),
         **task_field,
         seed=plan.seed,

@@ -21,7 +21,7 @@ from fedward_cli.prediction.output import Output, first_file
 from fedward_imaging.datasets.cases import Unused
 from fedward_imaging.datasets.discovery.account import Account, Role, account_of_inputs
 from fedward_imaging.datasets.discovery.layouts import Case, wanted_channels
-from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names
+from fedward_imaging.datasets.discovery.unlabelled import find_scans, with_distinct_names, with_incomplete_scans
 from fedward_imaging.dicom.results import Algorithm
 from fedward_imaging.training.lean_import import without_optional_packages
 from fedward_protocol.reasons import RefusedError
@@ -137,7 +137,10 @@ def find_inputs(model: TrainedModel, inputs: Sequence[Path], rules: Path | None)
         raise InputError(*(f"{path}: there is no such file or folder" for path in missing))
     dicom = find_dicom(inputs, model.plan, rules)
     try:
-        cases = find_scans(dicom.others, wanted_channels(model.plan.data))
+        channels = wanted_channels(model.plan.data)
+        cases = find_scans(dicom.others, channels)
+        if model.plan.training.channel_dropout:
+            cases = with_incomplete_scans(cases, dicom.others, channels)
         account = account_of_inputs(inputs, cases, dicom.files)
     except RefusedError as error:
         raise InputError(error.detail or str(error)) from error

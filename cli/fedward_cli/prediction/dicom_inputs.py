@@ -18,7 +18,7 @@ from fedward_imaging.dicom.errors import DicomError
 from fedward_imaging.dicom.files import Source
 from fedward_imaging.dicom.headers import Header, read_header
 from fedward_imaging.dicom.series import Series, group_series
-from fedward_imaging.importing.channels import Scan, choose_scans, model_channels
+from fedward_imaging.importing.channels import Scan, choose_scans, model_channels, with_optional
 from fedward_imaging.importing.rules import SeriesRule
 from fedward_imaging.importing.sources import list_sources
 from fedward_imaging.importing.studies import group_studies
@@ -78,6 +78,7 @@ def find_dicom(inputs: Sequence[Path], plan: Plan, rules_file: Path | None) -> D
         channels = model_channels(wanted_channels(plan.data), rules)
     except DicomError as error:
         raise InputError(str(error)) from error
+    channels = with_optional(channels, optional=bool(plan.training.channel_dropout))
 
     unused: Counter[str] = Counter()
     for study in group_studies(group_series(headers)):

@@ -83,7 +83,7 @@ def as_files(case: DicomCase, folder: Path) -> tuple[Case, list[str]]:
     for file, volume in zip(images.values(), read_channels(case.scan, case.rules), strict=True):
         _save(file.path, volume.values, volume.grid)
         notes += volume.notes
-    return Case(case.name, images, None), list(dict.fromkeys(notes))
+    return Case(case.name, images, None, may_lack_channels=len(images) < len(case.rules)), list(dict.fromkeys(notes))
 
 
 def _masks(prediction: Prediction) -> Iterator[tuple[str, NDArray[Any]]]:

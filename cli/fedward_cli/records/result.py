@@ -102,6 +102,7 @@ class Network(Record):
     colluding_sites: Count = 0
     """That shared noise allows for; 0 if each site adds all of its noise."""
     has_initial_weights: bool = False
+    may_lack_channels: bool = False
 
 
 class TaskRecord(Record):

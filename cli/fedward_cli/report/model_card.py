@@ -11,6 +11,7 @@ from fedward_cli.folders.run import Folder, plan_fields
 from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
 from fedward_cli.report import data, guarantees
 from fedward_cli.report.label_check import label_notes, label_warnings
+from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
 from fedward_cli.report.scoreboard import SplitScores, cautions, limits, unit_notes
@@ -57,6 +58,7 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         result=result,
         board=board,
         subgroups=list(subgroup_sections(result)),
+        missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
         study=study_section(result, board, settings),
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),

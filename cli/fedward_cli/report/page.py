@@ -23,6 +23,7 @@ from fedward_cli.report.charts import plot as plot
 from fedward_cli.report.examples import Example as Example
 from fedward_cli.report.examples import read_examples
 from fedward_cli.report.label_check import label_notes, label_warnings
+from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.model_card import read_settings, write_model_card
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
@@ -69,6 +70,7 @@ def write_report(out: Path) -> Path:
         limits=list(limits(board, result)),
         charts=charts,
         subgroups=list(subgroup_sections(result)),
+        missing_channels=list(missing_channels(result, board, records)),
         prediction_checks=list(prediction_checks(out, result, board)),
         study=study_section(result, board, read_settings(out)),
         plots=_plots(metric, result, records) if result.rounds_planned else [],

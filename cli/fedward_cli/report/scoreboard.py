@@ -15,7 +15,7 @@ from fedward_cli.report.wording import figure, title
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
-from fedward_protocol.scores.region_metrics import AUXILIARY
+from fedward_protocol.scores.region_metrics import auxiliary_among
 
 ALL_SITES = "all sites"
 _MOST_COLUMNS = 3
@@ -43,7 +43,7 @@ class SplitScores:
         self.sites = list(dict.fromkeys(site for site, _, _ in self._scores if site))
         chosen = split_name(result.main_metric, result.regions)
         reported = {metric for site, metric, _ in self._scores if site or not metric.endswith(OF_SITES)}
-        shown = reported.difference(AUXILIARY if result.regions else _CALIBRATION if result.roc else ())
+        shown = reported.difference(auxiliary_among(reported) if result.regions else _CALIBRATION if result.roc else ())
         self.metrics = by_relevance(shown or reported, chosen[0])
         self._is_chosen = self.get("", *chosen) is not None
         self.main = chosen if self._is_chosen else (self.metrics[0], "")

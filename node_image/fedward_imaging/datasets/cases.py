@@ -113,6 +113,7 @@ class Case:
         skips_slices: the data set declares that a slice without any label was not drawn.
         may_lack_channels: a channel without a file is read as zeros.
         unread_images: the files that may be a missing channel under a wrong name.
+        has_short_list: its files are listed in the order of the channels, but are too few to show which one is missing.
     """
 
     name: str
@@ -132,6 +133,7 @@ class Case:
     skips_slices: bool = False
     may_lack_channels: bool = False
     unread_images: tuple[Path, ...] = ()
+    has_short_list: bool = False
 
     @property
     def is_labelled(self) -> bool:

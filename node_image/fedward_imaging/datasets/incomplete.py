@@ -36,6 +36,8 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
 def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
     """Return a data set in which a case may lack some of these channels, if no unread image could be one of them."""
     assert folder.root is not None
+    if not folder.has_masks:  # a classifier needs every channel
+        return folder
     folder = replace(folder, may_lack_channels=True)
     if not any(lacking_channels(case, channels) for case in folder.cases):
         return folder
@@ -62,7 +64,7 @@ def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequen
     spelt = {path: _spelling(stem_of(path.name)) for path in unread}
 
     def decide(case: Case) -> Case:
-        if not 0 < len(lacking_channels(case, channels)) < len(channels):
+        if case.has_short_list or not 0 < len(lacking_channels(case, channels)) < len(channels):
             return case
         name = _spelling(Path(case.name).name)
         suspects = tuple(path for path in unread if name in spelt[path] or owners.get(path.parent) == {case.name})

@@ -67,6 +67,11 @@ def model_channels(names: Sequence[str], rules: Rules | None) -> dict[str, Serie
     return {name: SeriesRule(modality=(modality,)) for name, modality in modalities.items()}
 
 
+def with_optional(channels: Mapping[str, SeriesRule], *, optional: bool) -> dict[str, SeriesRule]:
+    """Return the rules with all channels optional, or none."""
+    return {name: rule.model_copy(update={"optional": optional}) for name, rule in channels.items()}
+
+
 def choose_scans(
     study: Sequence[Series],
     channels: Mapping[str, SeriesRule],
@@ -105,7 +110,9 @@ def choose_scans(
         return choice
     try:
         scan = {
-            name: _only_stack(name, rule, candidates[name], fitting[name], drawn) for name, rule in channels.items()
+            name: _only_stack(name, rule, candidates[name], fitting[name], drawn)
+            for name, rule in channels.items()
+            if fitting[name] or not rule.optional
         }
         _check_together(scan, channels, trust_positions)
     except DicomError as error:
@@ -190,7 +197,8 @@ def _only_stack(
         raise DicomError(f"a study's series for the channel {name} cannot be used; solve the problem listed for it")
     if not stacks:
         raise DicomError(
-            f"a study has no usable series for the channel {name}; export it as part of that study, or widen its rule"
+            f"a study has no usable series for the channel {name}; export it as part of that study, widen its rule, "
+            "or, to import patients who have no such scan, add optional: true to the rule"
         )
     if len(stacks) == 1:
         return stacks[0]

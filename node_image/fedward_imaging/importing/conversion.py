@@ -54,12 +54,17 @@ def convert(task: Task) -> Outcome:
         outcome = Outcome(label_failure=str(error))
     images = "imagesTr" if outcome.files else "imagesTs"
     try:
-        for number, volume in enumerate(read_channels(task.case.scan, task.rules.channels)):
+        for name, volume in zip(task.case.scan, read_channels(task.case.scan, task.rules.channels), strict=True):
+            number = list(task.rules.channels).index(name)
             outcome.files.append(_write(task, f"{images}/{task.name}_{number:04}", volume.values))
             outcome.notes += volume.notes
     except DicomError as error:
         shutil.rmtree(task.folder, ignore_errors=True)
         return Outcome(failure=str(error))
+    for name in (name for name in task.rules.channels if name not in task.case.scan):
+        outcome.notes.append(
+            f"a study has no series for the channel {name}; check that it is not among the unused ones"
+        )
     return outcome
 
 

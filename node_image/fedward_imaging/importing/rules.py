@@ -98,6 +98,8 @@ class SeriesRule(SeriesFilter):
     suv: bool = True
     take: Literal["first", "last"] | None = None
     crop: bool = True
+    optional: bool = Field(default=False, exclude_if=lambda optional: not optional)
+    """A study without such a series becomes a case that lacks this channel."""
 
     @field_validator("select")
     @classmethod

@@ -15,6 +15,7 @@ from PIL import Image
 
 from fedward_imaging.boxes import bounding_box, whole
 from fedward_imaging.datasets.dataset import Listed, Scan, read_case, wanted_channels
+from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.voxels.colours import COLOURS
 from fedward_imaging.outlines import as_viewed, colour, outline
 from fedward_imaging.survey.slices import PLANES, grey_picture
@@ -52,7 +53,8 @@ def draw_case(case: Listed[Any], plan: Plan, sections: Sequence[Section] = ()) -
     shape = scan.image.shape[1:]
     is_flat = shape[2] == 1
     sections = sections or [Section(axis, shape[axis] // 2) for axis in ((2,) if is_flat else PLANES)]
-    views = {name: [index] for index, name in enumerate(channels[:_MOST_CHANNELS])}
+    present = [name for name in channels if name not in lacking_channels(case.case, channels)]
+    views = {name: [channels.index(name)] for name in present[:_MOST_CHANNELS]}
     if tuple(channels) == COLOURS:
         views = {"colour": [0, 1, 2]}
     pictures = []

@@ -16,6 +16,7 @@ from fedward_imaging.boxes import Box, bounding_box, whole
 from fedward_imaging.segmentation.blockwise import prepare_in_blocks
 from fedward_imaging.segmentation.preprocessing import preprocessing, resizing
 from fedward_imaging.training.dimensions import check_dimensions
+from fedward_imaging.training.plausibility import absent_channels
 from fedward_protocol.plan import Plan
 
 
@@ -85,7 +86,7 @@ def prepare(
         to_prepared=np.linalg.inv(data["image"].affine.numpy()) @ affine,
     )
     values = data["image"].as_tensor().contiguous()
-    absent = [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
+    absent = absent_channels(image, plan)
     values[absent] = 0
     return Prepared(
         image=values,

@@ -17,8 +17,7 @@ def is_softmax(plan: Plan) -> bool:
 
 def output_names(plan: Plan) -> tuple[str, ...]:
     """Return what each output of the network stands for."""
-    regions = region_names(plan.data)
-    return ("background", *regions) if is_softmax(plan) else regions
+    return plan.output_names
 
 
 def volume_patch(plan: Plan) -> tuple[int, ...]:

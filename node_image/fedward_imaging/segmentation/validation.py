@@ -27,6 +27,7 @@ from fedward_imaging.segmentation.inference import Segmentation, postprocess, pr
 from fedward_imaging.segmentation.loading import worker_count
 from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.scores import Mask, score_regions
+from fedward_imaging.slice_gaps import is_cut_into_slices
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import VALIDATION_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
@@ -182,15 +183,25 @@ def score_segmentation(
 
     def masks() -> Iterator[tuple[str, Mask, Mask]]:
         for index, membership in enumerate(parts.T):
-            if not (membership == UNKNOWN).all():
-                is_known = ~_voxels(truth, membership == UNKNOWN)
+            is_known = ~_voxels(truth, membership == UNKNOWN)
+            if is_known.any():
                 drawn = _voxels(truth, membership == INSIDE)
                 predicted = found.mask(index) & is_known
                 if excess:
                     excess.add(drawn, predicted)
                 yield names[index], drawn, predicted
 
-    return score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
+    scores = score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
+    if _has_no_surface(truth, parts):
+        return {name: value for name, value in scores.items() if name.startswith("dice")}
+    return scores
+
+
+def _has_no_surface(truth: NDArray[Any], parts: NDArray[np.uint8]) -> bool:
+    """Return whether only single slices are drawn. All their voxels would count as surface, with distances near 0."""
+    is_ignored = np.asarray((parts == UNKNOWN).all(axis=1))
+    is_inside = np.asarray((parts == INSIDE).any(axis=1))
+    return bool(is_ignored.any()) and is_cut_into_slices(_voxels(truth, is_inside), ~_voxels(truth, is_ignored))
 
 
 def compare(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> tuple[Any, Any]:

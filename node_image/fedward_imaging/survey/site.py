@@ -145,7 +145,7 @@ def survey(
         return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
     folder = find_folder(root, layout, targets, any_task=any_task, task=task)
     channels = _channels(folder, data)
-    if may_lack_channels and folder.has_masks:
+    if may_lack_channels:
         folder = with_incomplete_cases(folder, channels)
     check_offered(folder, channels)
     labels = _labels_to_learn(folder, data)

@@ -33,11 +33,23 @@ def unlike_training(image: NDArray[np.float32], spacing: NDArray[np.float64] | N
     """
     names = wanted_channels(plan.data)
     channels = zip(names, image, normalization_of(plan), strict=True)
-    warnings = [warning for name, values, scaling in channels if (warning := _intensities(name, values, scaling))]
+    absent = [names[index] for index in absent_channels(image, plan)]
+    warnings = [warning for each in channels if each[0] not in absent and (warning := _intensities(*each))]
+    if absent:
+        found = ", ".join(name for name in names if name not in absent)
+        warnings.append(
+            f"the scan has no {', '.join(absent)}, so the result is from {found} alone and may be much less accurate; "
+            "see the model's score without each channel in its report"
+        )
     warnings += _repeated_channels(names, image)
     if spacing is not None:
         warnings += _spacing(image.shape[1:], spacing, plan)
     return warnings
+
+
+def absent_channels(image: NDArray[np.float32], plan: Plan) -> list[int]:
+    """Return the positions of the channels that are 0 throughout, if the job takes such a channel as missing."""
+    return [index for index, channel in enumerate(image) if plan.training.channel_dropout and not channel.any()]
 
 
 def lacks_eight_bits(values: NDArray[np.float32], normalization: Normalization) -> bool:

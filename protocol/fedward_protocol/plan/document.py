@@ -76,6 +76,12 @@ class Plan(Frozen):
         """The sites that test the delivered model."""
         return tuple(site for site in self.sites if self.data.test_fraction or self.is_external(site))
 
+    @property
+    def output_names(self) -> tuple[str, ...]:
+        """What each output of a network for regions stands for. With softmax, the first is the background."""
+        regions = self.data.region_names
+        return ("background", *regions) if self.training.activation == "softmax" else regions
+
     def is_external(self, site: str) -> bool:
         """Return whether a site only tests the delivered model."""
         return site in (self.evaluation.external_sites or ())

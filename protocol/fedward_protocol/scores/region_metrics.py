@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from fedward_protocol.plan import MOST_METRICS, Plan, needed_metrics
+from fedward_protocol.plan import MOST_METRICS, Plan, metric_name, needed_metrics
 from fedward_protocol.scores.known_metrics import METRICS
 
 MEASURES = tuple(each.name for each in sorted(METRICS, key=lambda each: each.region_rank) if each.region_rank)
@@ -30,6 +30,17 @@ WAS_POOR_AND_DOUBTED = "was_poor_and_doubted"
 DOUBTS = (WAS_POOR, WAS_DOUBTED, WAS_POOR_AND_DOUBTED)
 AUXILIARY = (*EXCESS, *DOUBTS)
 """The metrics from which the report makes sentences instead of tables."""
+_WITHOUT = "without_"
+
+
+def without_channel(channel: str) -> str:
+    """Return the name of a case's mean Dice when one of `data.modalities` is left out."""
+    return metric_name(_WITHOUT + channel)
+
+
+def auxiliary_among(names: Collection[str]) -> set[str]:
+    """Return those of some metrics that are `AUXILIARY`, or are a Dice without a channel."""
+    return {name for name in names if name in AUXILIARY or name.startswith(_WITHOUT)}
 
 
 def metric_names(regions: Sequence[str], most: int = MOST_METRICS, with_surface_dice: bool = False) -> list[str]:
@@ -79,6 +90,8 @@ def revealing_metrics(
     if any(name in AUXILIARY or name.startswith("dice_") for name in (*withheld, *without_count)):
         # Their means are simple fractions, whose denominators show the numbers of cases and of a case's regions.
         found |= counts.keys() & AUXILIARY
+    if "dice" in {*withheld, *found}:  # without a channel that the site lacks anyway, the Dice is the same
+        found |= {name for name in counts if name.startswith(_WITHOUT)}
     return found
 
 

@@ -226,7 +226,8 @@ def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
 
 def _case(files: _Files, entry: dict[str, Any]) -> Case:
     name = entry.get("name") or files.stem(_first_image(entry)).rpartition("/")[2]
-    case = Case(name, _images(files, entry["image"]), None)
+    is_short = isinstance(entry["image"], list) and 1 < len(entry["image"]) < len(files.description.channels)
+    case = Case(name, _images(files, entry["image"]), None, has_short_list=is_short)
     if "label" not in entry:
         return case
     if path := files.find(entry["label"]) or files.find(entry["label"], "_0000"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 from pathlib import Path
@@ -17,11 +18,13 @@ from fedward_imaging.datasets.discovery.mask_content import content_of
 from fedward_imaging.datasets.discovery.masks import MASK_FOLDERS, is_label_file
 from fedward_imaging.datasets.discovery.pairing import without_masks
 from fedward_imaging.datasets.files import count_kinds, names_by_path, walk, without_unpacked
+from fedward_imaging.datasets.incomplete import allow_missing, images_among
 from fedward_imaging.datasets.names import distinct_channels, plain_channel, stem_of
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.scans import Images, read_images
 from fedward_imaging.datasets.words import folders_of, mentions
 from fedward_imaging.io.formats import PICTURES, ending_of
+from fedward_imaging.io.reading import read_file
 from fedward_protocol.datasets.channels import channel_name
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -58,6 +61,28 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
         # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
         found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
     return with_distinct_names(found)
+
+
+def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
+    """Let the results of `find_scans` lack channels, unless another image among the inputs may be a misnamed one."""
+    scans = [_as_first_channel(scan) for scan in scans]
+    # A file whose name has no channel is taken for a scan with all of them.
+    used = {volume.path for scan in scans for volume in scan.images.values() if volume.channel is None}
+    files = [given.parent.resolve() / given.name for given in inputs if given.is_file()]
+    for folder in (given.resolve() for given in inputs if given.is_dir()):
+        files += without_masks(folder, scan_files(folder, walk(folder)[0]))
+    return allow_missing(scans, channels, [path for path in images_among(files) if path not in used])
+
+
+def _as_first_channel(scan: Case) -> Case:
+    """Read a lone CASE_0000 with one volume as the first channel, and not as all of them."""
+    if len(scan.images) < 2 or len(scan.image_files) > 1 or _split_name(scan.image_files[0], ())[1] != 0:
+        return scan
+    (path,) = scan.image_files
+    with suppress(RefusedError):  # reported when the scan is read
+        if read_file(path).values.shape[3] == 1 and all(colour_index(name) is None for name in scan.images):
+            return replace(scan, images={name: Volume(path) for name, each in scan.images.items() if not each.channel})
+    return scan
 
 
 def group_scans(files: Sequence[Path], channels: Sequence[str]) -> list[Case]:

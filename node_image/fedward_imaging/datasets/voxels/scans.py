@@ -186,6 +186,9 @@ def _read_channels(
 
 def _without(case: Case, missing: Sequence[str]) -> RefusedError:
     cause = f"a case has no {', '.join(missing)}"
+    if case.has_short_list:
+        detail = "a case lists fewer images than there are channels; list a path for each, also for a missing file"
+        return RefusedError(Reason.MODALITY_MISSING, detail)
     if not case.unread_images:
         return RefusedError(Reason.MODALITY_MISSING, f"{cause}; add or rename the file")
     remedy = "if it is the missing scan, name it like the other files, and otherwise move it out of the folder"

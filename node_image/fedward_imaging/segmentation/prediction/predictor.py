@@ -129,7 +129,8 @@ class Predictor:
             warnings += self._without_geometry(spacing)
 
         prepared = prepare(scan.image, scan.affine, self._plan)
-        warnings += self._check.notes(slices_of(prepared.image, self._plan))
+        if not prepared.absent:  # such a scan has a note already, and is unlike the others for that reason alone
+            warnings += self._check.notes(slices_of(prepared.image, self._plan))
         segmentation = self._device.run(
             self._network, partial(segment_prepared, self._network, prepared.image, prepared.origin, self._plan)
         )

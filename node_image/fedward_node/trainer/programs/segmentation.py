@@ -25,6 +25,7 @@ from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES
 
 with without_optional_packages():
     from fedward_imaging.doubts.calibration import Calibration
+    from fedward_imaging.segmentation.ablation import with_ablations
     from fedward_imaging.segmentation.ballot import Ballot
     from fedward_imaging.segmentation.cases import Item, load_cases
     from fedward_imaging.segmentation.examples import write_examples
@@ -95,7 +96,7 @@ def main() -> None:
         labels.run_if_due(task)
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
-            task.submit_test(groups.add_to(scores))
+            task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task)))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)
@@ -104,6 +105,7 @@ def main() -> None:
             metrics = score_cases(
                 network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot, tally=tally
             )
+            metrics = with_ablations(metrics, network, cases.validation, plan, task)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
                 rows = tally.rows(job.min_cases) if tally else None

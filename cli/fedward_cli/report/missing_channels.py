@@ -1,0 +1,35 @@
+"""What report and model card say about a model that was trained to do without a channel."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from fedward_cli.records import Result, RoundRecord
+from fedward_cli.report.scoreboard import SplitScores
+from fedward_protocol.scores.region_metrics import without_channel
+
+
+def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequence[RoundRecord]) -> Iterator[str]:
+    """Yield the section's sentences; none for a job without `training.channelDropout`."""
+    if not (result.network and result.network.may_lack_channels):
+        return
+    channels = result.network.modalities
+    names = ["dice", *map(without_channel, channels)]
+    yield "This model accepts a scan that lacks a channel. To show the cost, each channel was left out in turn."
+    sentences = []
+    for split in board:
+        metrics = {name: score.value for name in names if (score := split.get("", name))}
+        if scores := _scores(metrics, channels):
+            sentences.append(f"On the {split.split} patients, {scores}.")
+    if not sentences and records and (scores := _scores(records[-1].metrics, channels)):
+        sentences.append(f"On the validation cases, {scores}.")
+        sentences.append("These figures are of the last round's model, and the delivered one is of an earlier round.")
+    yield from sentences or ["The sites did not release these scores, so the cost is not known."]
+
+
+def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:
+    known = [name for name in channels if without_channel(name) in metrics]
+    if "dice" not in metrics or not known:
+        return ""
+    without = ", ".join(f"{metrics[without_channel(name)]:.3f} without {name}" for name in known)
+    return f"the Dice is {metrics['dice']:.3f} with the channels that each has, {without}"

@@ -1,0 +1,61 @@
+"""Let a job that starts from an earlier model learn the labels that its data have gained."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedward_autoconfig.capabilities import Capability
+from fedward_autoconfig.draft import Draft, show_names
+from fedward_autoconfig.regions import Regions, declares_labels, name_regions
+from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
+from fedward_protocol.plan import Plan
+
+
+def add_new_labels(draft: Draft, earlier: Regions, sites: Sequence[Statistics]) -> bool:
+    """Choose the earlier regions and one for each further label that all sites declare; return whether there is any."""
+    if draft.only_evaluates:
+        return False
+    further = _labels_outside(earlier, sites)
+    new = [label for label in further if all(declares_labels(site, {"": [label.name]}) for site in sites)]
+    if not new:
+        return False
+    added = {name: [label.name] for name, label in zip(name_regions(new, beside=earlier), new, strict=True)}
+    reason = f"those of model.initial, and {show_names(added)}, which the sites have drawn too"
+    draft.choose("data.regions", {**earlier, **added}, reason)
+    return True
+
+
+def keep_common_outputs(draft: Draft, earlier: Plan) -> None:
+    """Name the earlier model's outputs, so that the regions that a job shares with it keep their weights."""
+    common = [name for name in earlier.data.region_names if name in (draft.get("data.regions") or ())]
+    if common and not draft.only_evaluates and draft.can_use(Capability.INITIAL_OUTPUTS):
+        draft.choose("training.initialOutputs", earlier.output_names, f"the weights of {show_names(common)} are kept")
+
+
+def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
+    """Name the labels that a job adds to `model.initial`, that it leaves out, and that it may forget."""
+    regions = plan.data.regions
+    if not (plan.model.initial and plan.rounds.count and regions and sites):
+        return
+    if added := [name for name in regions if name not in (plan.training.initial_outputs or regions)]:
+        yield f"this job also learns {show_names(added)}, unlike model.initial; to choose otherwise, set data.regions"
+    if left_out := _labels_outside(regions, sites):
+        yield (
+            f"the data have labels that this job does not learn: {show_names(label.name for label in left_out)}. "
+            'To learn one, add it to data.regions; a site that has not drawn it lists it as "undrawn" in dataset.json'
+        )
+    undrawn = set.intersection(*({label_name(each.name) for each in site.labels if not each.drawn} for site in sites))
+    if unseen := [name for name, labels in regions.items() if undrawn.intersection(map(label_name, labels))]:
+        yield f"no site has drawn {show_names(unseen)}, so the model can forget it and no score would show that"
+
+
+def _labels_outside(regions: Regions, sites: Sequence[Statistics]) -> list[LabelStatistics]:
+    """Return the labels that some site has drawn and that belong to no region, as the largest such site has them."""
+    used = {label_name(name) for names in regions.values() for name in names} | {"ignore"}
+    found: dict[str, LabelStatistics] = {}
+    for site in sorted(sites, key=lambda site: (-site.cases, [label.name for label in site.labels])):
+        for label in site.labels:
+            if label.drawn and label.cases != 0 and label_name(label.name) not in used:
+                found.setdefault(label_name(label.name), label)
+    return list(found.values())
