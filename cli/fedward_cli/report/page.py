@@ -33,6 +33,7 @@ from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.tasks import commands_for
+from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.files import write_file
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance
@@ -55,6 +56,8 @@ def write_report(out: Path) -> Path:
     board = scoreboard(result)
     is_2d = result.task_record is not None and result.task_record.has_2d_regions
     warnings = read_warnings(out)
+    # The other warnings count the skipped cases, but this one does not know whether the job skips its own.
+    has_incomplete_cases = any(each.code == NoticeCode.CHANNEL_MISSING for each in warnings)
     baselines = read_baselines(out)
     text = render(
         "report.html",
@@ -83,7 +86,7 @@ def write_report(out: Path) -> Path:
         filters=data.filters(records),
         timings=data.timings(records),
         stages=data.STAGES,
-        troubles=data.troubles(result, with_skipped=not warnings),
+        troubles=data.troubles(result, with_skipped=not warnings or has_incomplete_cases),
         explain=data.explain,
     )
     path = out / REPORT

@@ -80,8 +80,8 @@ def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[N
         if lacking := lacking_channels(case, channels):
             groups[lacking].append(case.name)
     remedy = (
-        "If these scans were taken, add their files. If not, an automatic segmentation job trains with what there is. "
-        "Other jobs use such cases only with training.channelDropout."
+        "If these scans were taken, add their files. If not, a job uses these cases only if its plan has "
+        "training.channelDropout, which an automatic segmentation job chooses for the sites that train."
     )
     notices = []
     for lacking, names in groups.items():

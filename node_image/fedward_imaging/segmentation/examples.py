@@ -53,6 +53,7 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
 def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -> dict[str, NDArray[Any]]:
     scan = read_case(folder, case, wanted_channels(plan.data))
     truth, parts = label_parts(scan, folder, plan)
+    shown = next(index for index, channel in enumerate(scan.image) if channel.any())  # it may lack the first
     found = segment(network, scan.image, scan.affine, plan)
     spacing = np.linalg.norm(scan.affine[:3, :3], axis=0)
     depths = (parts == INSIDE).sum(axis=1, dtype=np.uint16)
@@ -60,7 +61,7 @@ def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -
     regions = parts.T[:, truth[..., level]]
     prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
     return {
-        "image": _to_unit(scan.image[0, :, :, level]),
+        "image": _to_unit(scan.image[shown, :, :, level]),
         "truth": regions == INSIDE,
         "prediction": prediction & (regions != UNKNOWN),
         "spacing": spacing[:2],

@@ -682,6 +682,22 @@ spec:
                       and each region are equally likely. Task: segmentation'
                     minimum: 0
                     maximum: 1
+                  channelDropout:
+                    type: number
+                    description: 'Probability with which each channel is left out of a crop, such as 0.15. Above 0, cases
+                      may lack channels, in training and in prediction. Task: segmentation. Bundles ignore it'
+                    minimum: 0
+                    maximum: 0.5
+                  initialOutputs:
+                    type: array
+                    description: 'What each output of model.initial stands for, if this job has other regions; the regions
+                      that both have keep their weights. An automatic job fills this in. Task: segmentation. Bundles ignore
+                      it'
+                    minItems: 1
+                    maxItems: 513
+                    items:
+                      type: string
+                      pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
                   warmupSteps:
                     type: integer
                     description: Steps at the start of each round in which the learning rate rises
@@ -1578,17 +1594,20 @@ spec:
             : !has(self.spec.model.auto) && (has(self.spec.training.augmentation.intensity) ? self.spec.training.augmentation.intensity
             == 0.1 : oldSelf.spec.training.augmentation.intensity == 0.1)))) && (has(self.spec.training.foregroundFraction)
             == has(oldSelf.spec.training.foregroundFraction) && (!has(self.spec.training.foregroundFraction) || self.spec.training.foregroundFraction
-            == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.warmupSteps) == has(oldSelf.spec.training.warmupSteps)
-            && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps == oldSelf.spec.training.warmupSteps))
-            && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent) && (!has(self.spec.training.largestComponent)
-            || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent)) && (has(self.spec.training.predictionChecks)
-            == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
-            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties)
-            && (!has(self.spec.training.penalties) || self.spec.training.penalties == oldSelf.spec.training.penalties))))
-            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
-            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
-            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
-            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            == oldSelf.spec.training.foregroundFraction)) && (has(self.spec.training.channelDropout) == has(oldSelf.spec.training.channelDropout)
+            && (!has(self.spec.training.channelDropout) || self.spec.training.channelDropout == oldSelf.spec.training.channelDropout))
+            && (has(self.spec.training.initialOutputs) == has(oldSelf.spec.training.initialOutputs) && (!has(self.spec.training.initialOutputs)
+            || self.spec.training.initialOutputs == oldSelf.spec.training.initialOutputs)) && (has(self.spec.training.warmupSteps)
+            == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
+            == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
+            && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
+            && (has(self.spec.training.predictionChecks) == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks)
+            || self.spec.training.predictionChecks == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.penalties)
+            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
+            == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
+            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
+            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
+            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline

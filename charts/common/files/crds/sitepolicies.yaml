@@ -1303,6 +1303,13 @@ spec:
                                           description: Cases that have it; left out if that would reveal a small group
                                           minimum: 0
                                           maximum: 10000000
+                            incompleteChannels:
+                              type: array
+                              description: Channels that the data set declares, and that some or all of its cases lack
+                              maxItems: 16
+                              items:
+                                type: string
+                                maxLength: 32
                     lastStatistics:
                       type: object
                       description: What decides when statistics are renewed

@@ -133,6 +133,18 @@ def test_channels_are_resampled_to_the_first_or_reported(run, source, out):
     assert np.allclose(scans(out)[1].image[1], np.tensordot([1, 10, 100], np.indices(SHAPE), 1), atol=1e-3)
 
 
+def test_an_optional_channel_may_be_missing_and_can_be_added_later(run, source, out):
+    rules = "channels: {MR: {modality: MR, optional: true}, CT: {modality: CT}}"
+    shared = same_study(write_study(source, 1, {"Liver": LIVER}))
+
+    assert "no series for the channel MR" in run(rules=rules)
+    assert [path.name[-11:] for path in out.glob("imagesTr/*")] == ["0001.nii.gz"]
+
+    write_study(source, 2, modality="MR", **shared)
+    run(rules=rules)
+    assert sorted(path.name[-11:] for path in out.glob("imagesTr/*")) == ["0000.nii.gz", "0001.nii.gz"]
+
+
 def test_echoes_are_skipped_until_rules_select_them(run, source, out):
     shared = {"modality": "MR", "SeriesInstanceUID": "1.2.3"}
     first = write_study(source, 1, {"Liver": LIVER}, EchoTime=2, **shared)
