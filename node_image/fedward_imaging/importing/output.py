@@ -62,8 +62,11 @@ class Output:
         self.values: dict[str, int] = {name: self._all_values[label_name(name)] for name in rules.label_names}
 
     def name_of(self, case: Case) -> str:
-        series = case.first.series
-        scan = self.state.pseudonym("scan", series.info.study_uid, series.key)
+        # The name must stay when a later import adds the series of an optional channel.
+        required = [stack.series for name, stack in case.scan.items() if not self.rules.channels[name].optional]
+        series = required[0] if required else case.first.series
+        key = series.key if required or len(self.rules.channels) == 1 or series.is_picture else ""
+        scan = self.state.pseudonym("scan", series.info.study_uid, key)
         return f"{self.people.pseudonym_of(series.info)}_s{scan[:10]}"
 
     def record_of(self, case: Case, parts: Parts) -> Record:

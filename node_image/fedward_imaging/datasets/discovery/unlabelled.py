@@ -68,6 +68,7 @@ def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channel
     scans = [_as_first_channel(scan) for scan in scans]
     # A file whose name has no channel is taken for a scan with all of them.
     used = {volume.path for scan in scans for volume in scan.images.values() if volume.channel is None}
+    used.update(path for scan in scans if set(scan.images) < set(channels) for path in scan.image_files)
     files = [given.parent.resolve() / given.name for given in inputs if given.is_file()]
     for folder in (given.resolve() for given in inputs if given.is_dir()):
         files += without_masks(folder, scan_files(folder, walk(folder)[0]))
