@@ -23,6 +23,8 @@ nav:
           - Prepare your data: how-to/data.md
           - Check and split data: how-to/data-check.md
           - Name label values and colours: how-to/label-values.md
+          - Draw only some slices: how-to/some-slices.md
+          - Train although a sequence is missing: how-to/missing-sequences.md
           - Import DICOM: how-to/dicom.md
           - Import annotations: how-to/annotations.md
           - Find wrong labels: how-to/wrong-labels.md
