@@ -34,14 +34,14 @@ def choose_mirror(draft: Draft, pool: Pool, geometry: Geometry | None = None) ->
     sided.update(axis for site in pool.sites.values() for axis in site.sided_axes if axis in axes)
 
     mirror = [axis for axis in axes if axis not in sided]
-    reason = "no label belongs to one side"
+    reason = "no label belongs to one side of the body"
     gains_from_mirroring = draft.has_slice_network or _trains_on_parts(draft, geometry)
     if draft.is_quick and gains_from_mirroring and 0 in sided:
         mirror = []
         reason = f"{_AXES[pool.dimensions][0]} mirroring could swap labels that belong to one side"
     elif draft.is_quick and gains_from_mirroring:
         mirror = [0]
-        reason = "no label has a side along this axis; a short training gains from the fixed orientation of the others"
+        reason = "mirroring this axis swaps no labels; a short training gains from the fixed orientation of the others"
     elif draft.is_quick:
         mirror = []
         reason = "a short training gains more from the fixed orientation of the body than from mirrored copies"

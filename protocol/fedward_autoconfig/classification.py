@@ -220,7 +220,7 @@ def _choose_fine_tuning(
     draft.choose("training.warmupSteps", 3, "the optimiser starts each round without history")
     if draft.get("training.amp") is not False:
         draft.choose("training.cpuAmp", True, "faster on a CPU that has bfloat16 instructions")
-    reason = "fine-tuning overfits without varied pictures; none is mirrored, because a class can be a side"
+    reason = "fine-tuning overfits without varied pictures; none is mirrored, as a class can mean left or right"
     draft.choose("training.augmentation", _AUGMENTATION, reason)
     for field, value in _AUGMENTATION.items():  # completes an augmentation of which the user set a part
         draft.choose(f"training.augmentation.{field}", value, reason)

@@ -32,9 +32,9 @@ _FEWEST_PIXELS_ACROSS = 8
 """A thinner label is not shrunk if its site does not measure what that costs, and is enlarged if a slice is small."""
 _MOST_ENLARGEMENT = 1.5
 _CROPS_PER_SLICE = 8
-"""A crop shows at least so much of a slice, for context, unless all labels are thin."""
+"""A crop shows at least an eighth of a slice, so that the network sees the surroundings. Thin labels need less."""
 _THICKNESSES_PER_CROP = 8
-"""Labels are thin if the side of a crop is so many times the thickest."""
+"""Labels count as thin if a crop is this many times as wide as the thickest of them."""
 _MOST_CROPS_PER_SLICE = 64
 _MOST_CROPS_PER_SCAN = 600
 """A short training would see too little of larger scans, and spend its time on scoring them."""

@@ -120,8 +120,8 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
         moments = f"mean {channel.mean:.10g} ± {channel.std:.10g}"
         yield _row("channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}")
     if has_labels:
-        kind = "overlapping" if statistics.overlapping else "exclusive"
-        yield _row("labels", f"{len(statistics.labels)} {kind}, as value, name (cases):")
+        overlap = ", which overlap" if statistics.overlapping else ""
+        yield _row("labels", f"{len(statistics.labels)} found{overlap}; each with its value, name and number of cases:")
         yield from _labels(statistics)
     for target in statistics.targets:
         unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)
@@ -129,7 +129,7 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
         yield _row("target", f"{target.name}: {classes}{f'; {unknown} unknown' if unknown else ''}")
     if statistics.sided_axes:
         axes = ", ".join(AXES[dimensions][axis] for axis in statistics.sided_axes)
-        yield _row("sides", f"labels keep their order {axes}")
+        yield _row("order", f"in most patients, the labels lie in the same order {axes}")
 
 
 def _account(account: Account) -> Iterator[str]:

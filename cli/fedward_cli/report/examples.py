@@ -19,8 +19,12 @@ if TYPE_CHECKING:
     from numpy.typing import NDArray
 
 BRATS_NAMES = brats.NAMES
-_OUTLINE = 6
-"""Width in pixels; a page shows slices at about a quarter of their size."""
+_OUTLINE = 3
+"""Width in pixels; a page shows slices at about two thirds of their size."""
+_DARKEST_TISSUE = 0.1
+"""On a scale from 0 to 1. Darker pixels are taken for the air around the body."""
+_MARGIN = 0.05
+"""The border that is kept around the body, as a share of its size."""
 _LARGEST = 512
 """Pixels along an edge; larger slices are thinned out."""
 
@@ -59,18 +63,30 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
 
     from fedward_imaging.outlines import as_viewed, colour
 
-    stride = math.ceil(max(arrays[f"image_{index}"].shape) / _LARGEST)
     scan, truth, prediction = (
-        as_viewed(np.nan_to_num(arrays[f"{name}_{index}"]), is_2d=is_2d)[..., ::stride, ::stride]
-        for name in ("image", "truth", "prediction")
+        as_viewed(np.nan_to_num(arrays[f"{name}_{index}"]), is_2d=is_2d) for name in ("image", "truth", "prediction")
     )
     regions = [BRATS_NAMES.get(name, name) for name in arrays["regions"].tolist()]
     if truth.shape != prediction.shape or truth.shape != (len(regions), *scan.shape):
         raise ValueError(f"slices of {scan.shape}, {truth.shape} and {prediction.shape}")
+    rows, columns = _view(scan, truth.any(axis=0) | prediction.any(axis=0))
+    scan, truth, prediction = (each[..., rows, columns] for each in (scan, truth, prediction))
     images = [_png(scan, truth[:0]), _png(scan, truth), _png(scan, prediction)]
     dice = arrays.get(f"dice_{index}")
     legend = {name: colour(row) for row, name in enumerate(regions) if truth[row].any() or prediction[row].any()}
     return Example(site, label, regions, images, None if dice is None or np.isnan(dice) else float(dice), legend)
+
+
+def _view(scan: NDArray[Any], outlined: NDArray[Any]) -> tuple[slice, ...]:
+    """Return the rows and columns to show: the body and every outline, even one that lies outside the body."""
+    from fedward_imaging.boxes import bounding_box, shape_of, whole
+
+    body = scan > _DARKEST_TISSUE
+    box = (bounding_box(body | outlined) if body.any() else None) or whole(scan.shape)
+    length = max(shape_of(box))
+    margin = round(_MARGIN * length)
+    stride = math.ceil(length / _LARGEST)
+    return tuple(slice(max(0, extent.start - margin), extent.stop + margin, stride) for extent in box)
 
 
 def _png(scan: NDArray[Any], regions: NDArray[Any]) -> str:

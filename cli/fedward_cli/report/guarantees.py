@@ -44,7 +44,7 @@ def notes(result: Result) -> Iterator[str]:
         yield f"A training patient's ε is that of this job's planned rounds{colluding}."
     if network.has_initial_weights:
         yield "The job started from supplied weights. No ε here covers what they had learnt, also of these patients."
-    yield "Without differential privacy, updates and weights can reveal who trained, and more."
+    yield "Without differential privacy, updates and weights can reveal which patients took part, and more."
     scores = _loss(network.score_loss) if network.score_loss else None
     is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
     if scores and scores.is_meaningful and not is_foreign:

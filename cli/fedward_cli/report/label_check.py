@@ -26,7 +26,7 @@ def label_notes(result: Result) -> Iterator[str]:
     verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
     sound = [name for name, each in verdicts.items() if each.reason == NO_FAULT and NOT_COMPARED not in each.detail]
     if sound:
-        yield f"No fault that many labels share was found at {', '.join(sound)}. Single labels may still be wrong."
+        yield f"No systematic fault was found in the labels of {', '.join(sound)}. Single labels may still be wrong."
     by_message: dict[str, list[str]] = {}
     for name, each in verdicts.items():
         if each.reason not in WARNINGS and name not in sound:

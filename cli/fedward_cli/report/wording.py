@@ -143,7 +143,7 @@ def meaning(split: Split, result: Result) -> str:
     if not result.rounds_planned:
         return "the cases that each site evaluated; this job did not train"
     if result.metric:
-        return "these cases selected the model, so their scores are optimistic"
+        return "these cases were used to choose the model, so their scores are optimistic"
     return "held-out cases that were scored during training"
 
 

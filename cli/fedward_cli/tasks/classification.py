@@ -28,9 +28,9 @@ def _cautions(plan: Plan) -> list[str]:
     if not classifier.has_exact_head(plan):
         return []
     return [
-        "A linear head's updates show the mean image features of each class, and in a small study "
-        "who trained and with which class, to anyone who has their image. Secure aggregation and minCases do not "
-        "prevent this; only training.differentialPrivacy bounds it."
+        "This classifier's updates show the mean image features of each class. In a small study, someone who has "
+        "patients' images can also work out who trained the model, and with which class. Secure aggregation and "
+        "minCases do not prevent this; only training.differentialPrivacy bounds it."
     ]
 
 

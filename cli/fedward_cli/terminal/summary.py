@@ -52,7 +52,7 @@ def _files(result: Result, folder: Path) -> Iterator[str]:
         yield f"tables: {folder / TABLES}"
     run = Folder(folder)
     if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
-        yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, the worst first"
+        yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, each case's scores"
     if any((run.trainer(site.name) / LABELS_PAGE).exists() for site in result.sites):
         yield f"labels: {folder / run.trainer('SITE').relative_to(run.out) / LABELS_PAGE}, the most doubtful ones"
     if result.task and result.task.needs_bundle:

@@ -114,7 +114,7 @@ def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> st
             "nibabel.Nifti1Image(values, other.affine)"
         )
     if shape != wanted:
-        return f"{name} has {shape} voxels and {other} {wanted}; resample one of them"
+        return f"{name} has {shape} voxels, but {other} has {wanted}; resample one of them to the size of the other"
     if _fit(file.values, file.qform, reference.qform, wanted) is not None:
         return f"{name} and {other} agree in qform but not in sform; if they fit voxel by voxel, copy the sform"
     apart = distance(affine, reference.grid.affine, wanted)

@@ -76,7 +76,7 @@ class SliceNetwork(nn.Module, ABC):
 
     def _segment_pictures(self, pictures: torch.Tensor) -> torch.Tensor:
         if any(length % SIZE_MULTIPLE for length in pictures.shape[2:]):
-            raise ValueError(f"the sides of a slice must be multiples of {SIZE_MULTIPLE}")
+            raise ValueError(f"width and height of a slice must be multiples of {SIZE_MULTIPLE}")
         # Convolutions are faster with the channels last, and keep the layout of their input.
         # `contiguous` would leave a single channel as it is.
         return self._segment(pictures.clone(memory_format=torch.channels_last))

@@ -66,7 +66,7 @@ def mask_faults(
     yield from _about(
         {label: _unusual(own, channels) for label, own in drawn.items()},
         NoticeCode.LABEL_INTENSITY_UNUSUAL,
-        "a label covers quite other intensities than in the other cases",
+        "the area under a label is much brighter or darker than in the other cases",
         f"{_LOOK} The mask may be mirrored, shifted or another scan's, or the finding may be unusual.",
     )
     edges = [case.measurement.edges for case in cases if case.measurement.edges]

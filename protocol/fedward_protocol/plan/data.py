@@ -89,7 +89,7 @@ class Data(Frozen):
             Field(
                 max_length=256,
                 description="Regular expression whose first group is the patient in a case's name; all cases of a "
-                "patient fall on one side of the split",
+                "patient stay in the same split",
             ),
             AppliesTo(bundles=False),
         ]

@@ -114,7 +114,7 @@ class Augmentation(Frozen):
     ] = 0.0
     scaling: Annotated[float, Field(ge=0, le=0.5, description="Largest relative change of size")] = 0.0
     translation: (
-        Annotated[float, Field(ge=0, le=0.5, description="Largest shift of a turned crop, as a share of its sides")]
+        Annotated[float, Field(ge=0, le=0.5, description="Largest shift of a turned crop, as a share of its size")]
         | None
     ) = Field(None, exclude_if=is_unset)
     gamma: Annotated[float, Field(ge=0, le=0.5, description="Largest distance of the exponent from 1")] = 0.0

@@ -79,7 +79,7 @@ def test_a_complete_run_has_every_section_and_needs_no_network(tmp_path):
     write_record(out / BASELINES, runs.baselines())
     add_example(out, "north")
     page = Page(out)
-    headings = ("Results by hospital", "Training", "Compared with training alone", "Example cases", "What left", "Time")
+    headings = ("Example cases", "Results by hospital", "Training", "Compared with training alone", "What left", "Time")
     positions = [page.text.index(heading) for heading in (*headings, "Provenance")]
     assert positions == sorted(positions)
     assert "4 hospitals trained one SegResNet in 6 rounds (0:03:20)." in page.text
@@ -226,3 +226,25 @@ def test_a_large_picture_is_upright_and_any_region_is_outlined(tmp_path):
 
     outlined = Image.open(io.BytesIO(base64.b64decode(sources[1].partition(",")[2])))
     assert (outlined.size, outlined.getbbox()) == ((500, 300), (0, 0, 50, 50))
+
+
+@pytest.mark.parametrize(("predicted_at", "aspect"), [(100, 1), (160, 88 / 48)], ids=["inside", "outside the body"])
+def test_an_example_is_cropped_to_the_body_and_all_outlines(tmp_path, predicted_at, aspect):
+    out = runs.write(tmp_path, runs.result(segmentation={"regions": ["liver", "tumour"], "dimensions": 2}))
+    scan = np.zeros((400, 100))
+    scan[90:130, 30:70] = 0.5
+    prediction = np.zeros((2, *scan.shape), bool)
+    prediction[0, predicted_at : predicted_at + 10, 40:50] = True
+    add_example(out, "north", image_0=scan, truth_0=np.zeros_like(prediction), prediction_0=prediction)
+
+    sources = [given["src"] for tag, given in Page(out).elements if tag == "img"]
+
+    pictures = [Image.open(io.BytesIO(base64.b64decode(source.partition(",")[2]))) for source in sources]
+    assert [picture.width / picture.height for picture in pictures] == pytest.approx([aspect] * 3)
+
+
+def test_a_report_makes_no_claim_about_what_the_researchers_own_code_sent(tmp_path):
+    run = runs.result()
+    foreign = run.model_copy(update={"network": run.network.model_copy(update={"runs_foreign_code": True})})
+
+    assert "No scan left" not in Page(runs.write(tmp_path, foreign)).text

@@ -272,7 +272,7 @@ spec:
                   patientPattern:
                     type: string
                     description: Regular expression whose first group is the patient in a case's name; all cases of a patient
-                      fall on one side of the split. Bundles ignore it
+                      stay in the same split. Bundles ignore it
                     maxLength: 256
                   validationFraction:
                     type: number
@@ -653,7 +653,7 @@ spec:
                         maximum: 0.5
                       translation:
                         type: number
-                        description: Largest shift of a turned crop, as a share of its sides
+                        description: Largest shift of a turned crop, as a share of its size
                         minimum: 0
                         maximum: 0.5
                       gamma:

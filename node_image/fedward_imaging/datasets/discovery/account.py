@@ -123,7 +123,7 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
                 uses.setdefault(path, Role.DECLARATION)
     sources = {"patients": describe_patients(folder, data), "split": f"from {SPLIT}"}
     if not (root / SPLIT).exists():
-        sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "drawn by patient"
+        sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "automatic, by patient"
     given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
     return Account(
         _groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder, files)

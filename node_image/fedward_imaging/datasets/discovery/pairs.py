@@ -66,6 +66,7 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
     cause = f"no case found among {count_kinds(files)}"
     advice = (
         "expected a dataset.json, or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
+        "Give the folder that holds both. "
         "For DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
     )
     images = image_files(files)
@@ -77,7 +78,7 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
         return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, detail)
     if not images:
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")
-    advice = "" if has_masks else f"{advice}. To classify, name a target. To segment, "
+    advice = "" if has_masks else f"{advice}. To classify, name a target with --target. To segment, "
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
 

@@ -121,7 +121,7 @@ class Suggestions:
             return rough_pattern(base, max(kinds_of(base, paths), key=len))
 
         mask_path = pattern(masks) if masks else "masks/{case}" + ending_of(scans[0].name)
-        meaning = "a start to correct, in which {case} must be the same text for a scan and its mask"
+        meaning = "a first guess for you to correct, in which {case} must be the same text for a scan and its mask"
         yield Choice(meaning, {"scanPath": pattern(scans), "maskPath": mask_path})
         yield Choice('or write a table with the columns "image" and "mask"', {"caseTable": "cases.csv"})
 

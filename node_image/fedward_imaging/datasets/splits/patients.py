@@ -22,8 +22,11 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
-_REMEDY = 'Give "patientPattern" or "patients" in dataset.json, or set data.patientPattern.'
-_SHARED_FOLDER = "cases that share a folder may belong to the same patient and fall on both sides of the split"
+_REMEDY = (
+    'Scores would then be too high. Declare the patients with "patientPattern" or "patients" in dataset.json, '
+    "or set data.patientPattern; see docs/how-to/data.md#patients."
+)
+_SHARED_FOLDER = "cases that share a folder may belong to the same patient and end up in different splits"
 
 _log = logging.getLogger(__name__)
 
@@ -88,7 +91,7 @@ def describe_patients(folder: Folder, data: Data) -> str:
         sources.append("data.patientPattern")
     elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
-    return f"from {' and '.join(sources)}" if sources else "one for each name of a case"
+    return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one"
 
 
 def with_common_patients(cases: Sequence[Case], others: Sequence[Case]) -> list[Case]:
@@ -109,7 +112,7 @@ def patient_notices(cases: Sequence[Case], pattern: str | None) -> tuple[Notice,
         message = "the pattern or map of patients misses cases, which count as one patient each"
         return notice_about(missed, NoticeCode.PATIENT_UNKNOWN, message, _REMEDY) + _spelling_notices(cases, pattern)
     names = sorted({case.name for case in cases if not _match(_BRATS_OR_BIDS, case.name)} - _counting_classes(cases))
-    message = "cases may belong to the same patient and fall on both sides of the split"
+    message = "cases may belong to one patient and end up in different splits"
     return notice_about(suspected_visits(names), NoticeCode.SAME_PATIENT_SUSPECTED, message, _REMEDY)
 
 

@@ -96,7 +96,8 @@ def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Ent
     ]
     if both := _patients_in(entries, _Part.TRAINING) & _patients_in(entries, _Part.VALIDATION):
         detail = (
-            f"the data set's split puts {len(both)} patients in both training and validation; keep each on one side"
+            f"the data set's split puts {len(both)} of its patients in both training and validation; "
+            "move all cases of a patient into the same split"
         )
         raise RefusedError(Reason.MALFORMED, detail)
     return entries

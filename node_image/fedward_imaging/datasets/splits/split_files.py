@@ -196,9 +196,9 @@ def _follow(
     if absent := sides.keys() - names.names:
         detail = f"lists {len(absent)} cases that are not in the folder; correct or remove their names"
     elif both := trained.keys() & held_out.keys():
-        detail = f"puts {len(both)} patients in both training and validation; keep each on one side"
+        detail = f"puts {len(both)} patients in both training and validation; keep each in one split"
     elif both := tested.keys() & (trained | held_out).keys():
-        detail = f"lists {len(both)} test cases for training or validation too; keep each on one side"
+        detail = f"lists {len(both)} test cases for training or validation too; keep each in one split"
     elif any(case.side in (VALIDATION, TEST) and normal_name(case.name) in trained for case in cases):
         detail = "trains on cases that the data set holds out elsewhere; keep one of the two splits"
     else:

@@ -151,7 +151,7 @@ def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
 
     if is_warned or not any(map(holds_out, islice(held_out, _MOST_LISTS))):
         return folder
-    message = "cases are split by Fedward, although a file that is named like a side of a split lists some of them"
+    message = "cases are split by Fedward, although a file that is named like a split lists some of them"
     remedy = f'To keep that split, list the cases under "training", "validation" and "test" in a {SPLIT}.'
     return replace(folder, notices=(*folder.notices, Notice(NoticeCode.SPLIT_NOT_APPLIED, 1, message, remedy)))
 
@@ -193,7 +193,7 @@ def _warn(folder: Folder, reading: Reading) -> Folder:
     found = {each.code: each for each in reading.notices} if rows else {}
     patients = [row.patient for row in rows if row.patient]
     if "patients" in reading.columns and len(set(patients)) < len(patients):
-        message = "cases may fall on both sides of the split, because a table that names their patients is not used"
+        message = "a patient may end up in two splits, because a table that names the patients is not used"
         line = setting("patientColumn", reading.columns["patients"][0])
         found[NoticeCode.SAME_PATIENT_SUSPECTED] = _about(rows, NoticeCode.SAME_PATIENT_SUSPECTED, message, line)
     if "split" in reading.columns and len({row.side for row in rows}) > 1:

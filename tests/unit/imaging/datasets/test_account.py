@@ -32,7 +32,8 @@ def test_each_file_and_column_has_one_role(tmp_path):
     }
     assert account.columns == {"scans": ("image",), "patients": ("patient",), "classes": ("grade",), "unused": ("age",)}
     assert account.line().startswith(
-        "4 scan files (img/*.png); classes: from Befunde.csv; patients: from Befunde.csv; split: drawn by patient; "
+        "4 scan files (img/*.png); classes: from Befunde.csv; patients: from Befunde.csv; split: "
+        "automatic, by patient; "
     )
 
 

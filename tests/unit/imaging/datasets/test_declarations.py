@@ -41,7 +41,7 @@ def test_a_patient_of_the_test_list_is_not_trained_on(tmp_path):
     [
         ({"training": entries(NAMES), "validation": entries(NAMES[:1])}, "also for validation"),
         ({"training": entries(NAMES), "test": [".\\imagesTr\\case0.nii"]}, "also for validation or test"),
-        ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "1 patients in both"),
+        ({"validation": entries(NAMES[:1]), "patientPattern": "case"}, "1 of its patients in both"),
         ({"training": [{"label": "case0"}]}, "each case"),
         ({"file_ending": ".png"}, "holds 6 .nii.gz"),
         ({"file_ending": ".npy"}, "cannot be read"),
