@@ -14,7 +14,8 @@ exclude_docs: |
 nav:
   - Home: index.md
   - Tutorials:
-      - From scans to a prediction: tutorials/tutorial.md
+      - From pictures and masks to a model: tutorials/first-model.md
+      - From public scans to a prediction: tutorials/tutorial.md
       - From a table to a classifier: tutorials/tutorial-classification.md
       - On a cluster: tutorials/tutorial-cluster.md
   - How-to guides:

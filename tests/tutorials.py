@@ -9,10 +9,13 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 
 
+def text(page):
+    return (ROOT / "docs/tutorials" / page).read_text(encoding="utf-8")
+
+
 def commands(page):
     """Return the lines after a `$` prompt, each with its continuation lines."""
-    text = (ROOT / "docs/tutorials" / page).read_text(encoding="utf-8")
-    return re.findall(r"^\$ ((?:.*\\\n)*.*)", text, re.MULTILINE)
+    return re.findall(r"^\$ ((?:.*\\\n)*.*)", text(page), re.MULTILINE)
 
 
 def run(lines, folder, **variables):

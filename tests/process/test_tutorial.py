@@ -1,15 +1,37 @@
-"""The first tutorial works as printed, on tiny scans in the Decathlon's layout and with a short training."""
+"""The tutorials for one machine work as printed, with a shorter training and without downloading scans."""
 
+import contextlib
+import csv
 import json
+import re
+import shlex
+import shutil
 
 import nibabel
 import pytest
 from tests import tutorials
+from tests.process.in_process import fedward
 from tests.unit.cli.scans import LABELS, write_site
+from tests.unit.imaging.classification.factories import published_backbone
 
-pytestmark = [pytest.mark.process, pytest.mark.torch, pytest.mark.usefixtures("segmentation_server")]
+pytestmark = [pytest.mark.process, pytest.mark.torch]
 
-SHORT = " --rounds 1 --set training.localSteps=2"
+SHORT = "--rounds 1 --set training.localSteps=2"
+
+
+def follow(page, folder, shortening):
+    """Run a page's commands except downloads, and check that the pages and results which it names exist."""
+    (folder / "examples").symlink_to(tutorials.ROOT / "examples")
+    for line in tutorials.commands(page):
+        program, *arguments = shlex.split(line.replace("\\\n", ""))
+        if program == "fedward":
+            with contextlib.chdir(folder):
+                fedward(*arguments, *(shortening.split() if arguments[0] == "run" else ()))
+        elif program != "curl":
+            tutorials.run([line], folder)
+    named = re.findall(r"`((?:out|run)/[\w/.-]+)`", tutorials.text(page))
+    assert named
+    assert [path for path in named if not (folder / path).exists()] == []
 
 
 def write_decathlon(folder, count):
@@ -25,16 +47,35 @@ def write_decathlon(folder, count):
     (folder / "dataset.json").write_text(json.dumps(description))
 
 
-def test_the_commands_lead_to_a_label_map_for_both_sides_of_each_test_patient(tmp_path):
-    write_decathlon(tmp_path / "Task04_Hippocampus", 24)
-    (tmp_path / "examples").symlink_to(tutorials.ROOT / "examples")
-    lines = [line + SHORT if line.startswith("fedward run") else line for line in tutorials.commands("tutorial.md")]
+@pytest.mark.usefixtures("segmentation_server")
+def test_the_first_tutorial_leads_to_a_mask_for_each_new_picture(tmp_path):
+    follow("first-model.md", tmp_path, SHORT)
 
-    tutorials.run(lines, tmp_path)
+    assert len(list(tmp_path.glob("out/masks/*.png"))) == 4
+
+
+@pytest.mark.usefixtures("segmentation_server")
+def test_the_mri_tutorial_leads_to_a_label_map_for_both_cases_of_each_test_patient(tmp_path):
+    write_decathlon(tmp_path / "download/Task04_Hippocampus", 24)
+    shutil.make_archive(tmp_path / "Task04_Hippocampus", "tar", tmp_path / "download")
+
+    follow("tutorial.md", tmp_path, SHORT)
 
     maps = sorted((tmp_path / "labels").glob("*.nii.gz"))
     numbers = [int(path.name[12:15]) for path in maps]
     assert len(numbers) == 4
     assert len({(number + 1) // 2 for number in numbers}) == 2
     assert {nibabel.load(path).shape for path in maps} == {(16, 16, 16)}
-    assert (tmp_path / "run/report.html").exists()
+
+
+@pytest.mark.usefixtures("classification_server")
+def test_the_classification_tutorial_leads_to_a_class_for_each_new_picture(tmp_path):
+    published_backbone()
+    small = "--rounds 3 --set training.penalties=[1] --set training.patch=[28,28] --set model.network.args.depth=1"
+
+    follow("tutorial-classification.md", tmp_path, small)
+
+    with (tmp_path / "out/classes/predictions.csv").open(encoding="utf-8-sig") as file:
+        predicted = [row["predicted"] for row in csv.DictReader(file)]
+    assert len(predicted) == 4
+    assert set(predicted) <= {"benign", "malignant"}
