@@ -240,6 +240,14 @@ async def test_torchrun_starts_several_processes_and_the_first_one_submits(tmp_p
 
 
 @pytest.mark.torch
+async def test_a_program_for_several_gpus_has_a_rank_at_a_site_with_one(tmp_path):
+    work = "import os; model['w'] += [int(os.environ[name]) for name in ('LOCAL_RANK', 'WORLD_SIZE')]"
+    async with started(tmp_path, SMALL.format(work=work), processes=4, options={"processes": 1}, w=(2, 2)) as program:
+        await program.run(round_of(tmp_path, 1), lambda progress: None)
+    assert read_tensors(tmp_path / "1.safetensors")["w"].tolist() == [[0, 1], [0, 1]]
+
+
+@pytest.mark.torch
 @pytest.mark.usefixtures("forked_with_torch")
 async def test_fedprox_reduces_drift_between_heterogeneous_sites(tmp_path):
     losses = []

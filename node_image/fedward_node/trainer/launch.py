@@ -35,13 +35,15 @@ _ONLY_RANK = {
 _log = logging.getLogger(__name__)
 
 
-def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]:
+def command(plan: Plan, folder: Path, processes: int | None = None, *, may_use_torchrun: bool = True) -> list[str]:
     """Return the command that runs a plan's training program.
 
     Args:
         plan: the job.
         folder: where a script's files are written.
-        processes: overrides the number that the plan asks for.
+        processes: overrides the number that the plan asks for. A program that is written for several processes
+            needs its rank, so torchrun starts it even if this is 1.
+        may_use_torchrun: if false, one plain process starts in any case.
 
     Raises:
         RefusedError: a file's path leads out of the folder.
@@ -61,7 +63,7 @@ def command(plan: Plan, folder: Path, processes: int | None = None) -> list[str]
         path.write_text(text, encoding="utf-8")
     program = [str(folder / script.entry if script.files else script.entry), *script.args]
     number = processes or script.processes
-    if number == 1:
+    if not may_use_torchrun or number == script.processes == 1:
         return [*start, *program]
     torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", f"--nproc-per-node={number}"]
     return [*torchrun, "-m", "fedward", *program]
@@ -120,7 +122,10 @@ def _create_first_model(plan: Plan, output: Path, weights: Path | None, rank: Ma
         Job(plan_fields, "", (), folder, initial=output, weights=weights).write(folder / "job.json")
         environment = {**program_environment(folder / "job.json"), **rank, "CUDA_VISIBLE_DEVICES": ""}
         process = subprocess.run(  # noqa: S603 - the job's program
-            command(plan, folder / "program", processes=1), env=environment, stdin=subprocess.DEVNULL, check=False
+            command(plan, folder / "program", may_use_torchrun=False),
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            check=False,
         )
         if process.returncode != 0:
             raise EndedError(folder, process.returncode).refused
