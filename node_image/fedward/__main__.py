@@ -32,8 +32,9 @@ def main(arguments: list[str]) -> None:
     program, sys.argv = arguments[0], arguments
     if VARIABLE in os.environ:
         faulthandler.register(signal.SIGUSR2, file=2)  # the agent sends it before it restarts a hanging program
-    if sys.version_info >= (3, 14):
+    if sys.version_info >= (3, 14) and sys.platform == "linux":
         # The new default, forkserver, cannot pass the lambdas in which many programs and bundles define data.
+        # macOS keeps its default, spawn, because its system libraries can crash in a fork.
         multiprocessing.set_start_method("fork")
     try:
         if program.endswith(".py"):

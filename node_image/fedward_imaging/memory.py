@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import platform
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -38,6 +39,16 @@ def available_memory() -> int:
 def memory_budget() -> int:
     """Return the bytes that all scans in progress may take together: to be checked, prepared or predicted."""
     return max(0, min(int(_BUDGET_SHARE * memory_limit()), available_memory() // 2))
+
+
+def share_among(processes: int) -> dict[str, str]:
+    """Return the variables that keep several processes on this machine from each counting on all of its memory.
+
+    Linux needs none, because `available_memory` shows there what the others have taken.
+    """
+    if platform.system() == "Linux":
+        return {}
+    return {LIMIT: str(_physical_memory() // processes)}
 
 
 class Budget:

@@ -24,6 +24,7 @@ from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.installation import require
 from fedward_cli.jobs import machine
 from fedward_cli.local import reaper
+from fedward_imaging import memory
 from fedward_operator.api.job import ModelSource
 from fedward_protocol.backoff import Backoff
 from fedward_protocol.plan import Plan
@@ -134,12 +135,15 @@ class Commands:
 
     def trainer(self, site: str, data: Path) -> Command:
         folder = self._folder
-        return self._training(
+        command = self._training(
             f"trainer-{site}",
             *("run", "--plan", str(folder.plan), "--job-token", str(folder.job_token(site)), "--data", str(data)),
             *("--state", str(folder.trainer(site)), "--gateway", self._addresses.gateways[site]),
             *("--gateway-ca", str(folder.tls(site) / "ca.crt")),
             gpus=self._gpus.get(site),
+        )
+        return replace(
+            command, environment={**memory.share_among(len(self._attempt.plan.sites)), **command.environment}
         )
 
     def _serving(self, name: str, *arguments: str) -> Command:

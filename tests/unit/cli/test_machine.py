@@ -72,3 +72,20 @@ def test_control_characters_do_not_reach_the_terminal():
     lines = []
     Lines(lines.append).say("\x1b[31mred\x1b[0m\x07\r\nnext")
     assert lines[0].partition(" ")[2] == "red\nnext"
+
+
+@pytest.mark.parametrize("system", ["Linux", "Darwin"])
+def test_sites_divide_the_memory_where_they_cannot_see_what_is_free(tmp_path, documents, monkeypatch, system):
+    monkeypatch.setattr("platform.system", lambda: system)
+    folder = Folder(tmp_path / "out")
+    folder.make()
+    attempt = begin(folder, documents)
+    commands = Commands(folder, attempt, Addresses("", {"north": ""}, {}))
+
+    def limit():
+        return commands.trainer("north", tmp_path).environment.get("FEDWARD_MEMORY_BYTES")
+
+    share = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") // len(attempt.plan.sites)
+    assert limit() == (None if system == "Linux" else str(share))
+    monkeypatch.setenv("FEDWARD_MEMORY_BYTES", "8Gi")
+    assert limit() == "8Gi"

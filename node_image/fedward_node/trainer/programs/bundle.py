@@ -11,6 +11,7 @@ import copy
 import inspect
 import json
 import math
+import multiprocessing
 import os
 import re
 import shutil
@@ -43,6 +44,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 _REPLACED_HANDLERS = {"CheckpointLoader", "CheckpointSaver", "MLFlowHandler", "ValidationHandler"}
 """Models come from the hub and are kept, evaluated and tracked there."""
+_WITHOUT_WORKERS = {"num_workers": 0, "prefetch_factor": None, "multiprocessing_context": None}
+"""Arguments of a DataLoader that loads in the program's own process."""
 _CASE_LIST = re.compile(r"bundle_root\s*[+,]\s*'+([^']+\.(?:csv|json|npz|tsv|txt|ya?ml))'")
 """A file that a configuration expects in the bundle's folder."""
 _SEEDS = 2**32  # numpy's legacy generator, which MONAI seeds, takes no larger ones
@@ -226,6 +229,9 @@ class Bundle:
                 self.config[name]["_disabled_"] = True
             if "persistent_workers" in item.get_config():  # their random numbers depend on all earlier rounds
                 self.config[name]["persistent_workers"] = False
+            if not _workers_are_forks() and str(item.get_config()["_target_"]).endswith("DataLoader"):
+                given = self.config[name]
+                given.update({key: value for key, value in _WITHOUT_WORKERS.items() if key in given})
 
     def parts(self, kind: type) -> list[Any]:
         """Return the objects of a class that the bundle has built."""
@@ -368,6 +374,12 @@ def evaluate(evaluator: Any, task: fedward.Task) -> dict[str, tuple[float, int]]
         elif _is_scalar(value):
             sums[name] = (float(value) * cases, cases)
     return sums
+
+
+def _workers_are_forks() -> bool:
+    """Return whether a loader's workers inherit its transforms. On macOS they are pickled, which fails for lambdas."""
+    default = multiprocessing.get_all_start_methods()[0]
+    return (multiprocessing.get_start_method(allow_none=True) or default) == "fork"
 
 
 def _follow(engine: Engine, task: fedward.Task, stage: str, loss: float = math.nan) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import multiprocessing
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -164,3 +165,20 @@ def check(files, folder):
     bundle = Bundle(files, folder)
     bundle.check("val_mean_dice")
     bundle.network()
+
+
+@pytest.mark.parametrize(("method", "workers"), [("fork", 2), ("spawn", 0)])
+def test_a_bundle_has_workers_only_where_they_inherit_its_lambdas(tmp_path, monkeypatch, method, workers):
+    from fedward_node.trainer.programs.bundle import Bundle
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    files = changed(lambda config: config["train"]["dataloader"].update(prefetch_factor=4))
+    before = multiprocessing.get_start_method(allow_none=True)
+    multiprocessing.set_start_method(method, force=True)
+    try:
+        bundle = Bundle(files, tmp_path / "bundle")
+        bundle.open(folders.brats(tmp_path / "data", 3), epochs=1)
+    finally:
+        multiprocessing.set_start_method(before, force=True)
+    assert bundle.trainer.data_loader.num_workers == workers
