@@ -4,12 +4,19 @@
 #   scripts/images.sh [NAME...]       build the named images, or all
 #   scripts/images.sh --bundle FILE   build all, and pack them with the charts for a site without internet
 #
-# Needs buildah (as root, or within `buildah unshare`) or docker. BASE_IMAGE names an image with Python 3.11 and pip to
-# build from. The default is python:3.11-slim, or an image made by mmdebstrap if no registry answers.
+# Needs buildah (as root, or within `buildah unshare`) or docker with buildx, and bash 4.4.
+# BASE_IMAGE names an image with Python 3.11 and pip to build from.
+# The default is python:3.11-slim, or an image made by mmdebstrap if no registry answers.
 # HF_ENDPOINT names a mirror of Hugging Face, and TORCH_INDEX one of PyTorch's index for CUDA 12.
 # PLATFORM is that of the clusters, linux/amd64 by default. CUDA12=1 adds trainer-cuda12, for older GPUs and drivers.
 set -euo pipefail
-shopt -s inherit_errexit
+
+fail() {
+  echo "error: $1" >&2
+  exit 1
+}
+
+shopt -s inherit_errexit 2>/dev/null || fail "bash $BASH_VERSION is older than 4.4; on macOS, run: brew install bash"
 cd "$(dirname "$0")/.."
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/fedward/images
@@ -31,6 +38,10 @@ if command -v buildah >/dev/null; then
   save() { buildah push --quiet --compression-format gzip --compression-level 1 "$1" "oci-archive:$2:$1"; }
 else
   engine=docker
+  command -v docker >/dev/null || fail "nothing here can build images; install buildah, or Docker with buildx"
+  # The legacy builder refuses --provenance, and would also build the stages that an image does not need.
+  docker buildx version >/dev/null 2>&1 || fail "Docker lacks buildx; install the package docker-buildx or docker-buildx-plugin"
+  export DOCKER_BUILDKIT=1
   # With provenance, the archive would contain a nested index and not one manifest.
   build() { docker build --quiet --provenance=false "${platform[@]}" "$@"; }
   save() { docker save --output "$2" "$1"; }
@@ -84,7 +95,7 @@ build_images() {
 
 mkdir -p "$cache"
 exec 9>"$cache/lock"
-flock 9
+if command -v flock >/dev/null; then flock 9; fi  # macOS has none; run one build at a time there
 if [ "${1:-}" = --bundle ]; then
   build_images "${images[@]}"
   mkdir -p "$(dirname "$2")"

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import tomllib
 from pathlib import Path
@@ -64,3 +65,31 @@ def test_charts_use_the_images_that_are_built(chart):
 
     version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
     assert yaml.safe_load((ROOT / "charts" / chart / "Chart.yaml").read_text())["appVersion"] == version
+
+
+DOCKER = """#!/bin/sh
+case $1 in
+  buildx) exit "$BUILDX_EXIT" ;;
+  save) : >"$3" ;;
+esac
+"""
+
+
+@pytest.mark.parametrize("code", [0, 1], ids=["with buildx", "without"])
+def test_with_docker_the_script_needs_buildx_but_no_flock(code, tmp_path):
+    for name in ("bash", "cat", "dirname", "du", "mkdir", "rm", "sed", "uname"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    (tmp_path / "docker").write_text(DOCKER)
+    (tmp_path / "docker").chmod(0o755)
+    variables = {"PATH": str(tmp_path), "XDG_CACHE_HOME": str(tmp_path), "BASE_IMAGE": "base", "BUILDX_EXIT": str(code)}
+
+    done = subprocess.run([ROOT / "scripts/images.sh", "gateway"], env=variables, capture_output=True, text=True)
+
+    assert (done.returncode, "docker-buildx" in done.stderr) == (code, bool(code)), done.stderr
+    assert (tmp_path / "fedward/images/gateway.tar").exists() == (code == 0)
+
+
+def test_the_locked_pytorch_has_a_build_for_cuda_12():
+    lock = (ROOT / "scripts/requirements/node.txt").read_text()
+    version = tuple(map(int, re.search(r"^torch==(\d+)\.(\d+)", lock, re.MULTILINE).groups()))
+    assert version <= (2, 14), "check that PyTorch's index has it for CUDA 12, or give trainer-cuda12 a lock of its own"
