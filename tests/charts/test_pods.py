@@ -133,3 +133,12 @@ def test_uninstalling_keeps_definitions_policy_and_volumes(part: str, expected: 
     definitions = {(kind, name) for kind, name in kept if name.endswith(".fedward.io")}
     assert len(definitions) == {"hub": 6, "site": 4}[part]
     assert kept - definitions == expected
+
+
+@pytest.mark.parametrize("part", ["hub", "site"])
+@pytest.mark.parametrize(("common", "others"), [("", ""), ("Prune=confirm, Validate=false", ",Validate=false")])
+def test_argo_cd_prunes_no_definition_and_no_volume(part: str, common: str, others: str) -> None:
+    key = "argocd.argoproj.io/sync-options"
+    manifests = render(part, values={"commonAnnotations": {key: common}} if common else {})
+    kept = [each for each in manifests if each["kind"] in ("CustomResourceDefinition", "PersistentVolumeClaim")]
+    assert {each["metadata"]["annotations"][key] for each in kept} == {f"Prune=false,Delete=false{others}"}

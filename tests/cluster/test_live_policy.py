@@ -139,3 +139,24 @@ def test_helm_4_undoes_an_edit_of_a_field_in_the_values_only_when_forced(site):
     assert site.differences()
     site.apply(STRICT, "--force-conflicts")
     assert site.terms() == (20, 8, [])
+
+
+@pytest.mark.parametrize("site", ["helm3"], indirect=True)
+def test_the_policy_is_updated_in_place_if_flux_keeps_the_records_in_its_own_namespace(site, monkeypatch):
+    # Helm's command cannot store records in another namespace. So it writes ConfigMaps, and the test copies the last.
+    monkeypatch.setenv("HELM_DRIVER", "configmap")
+    site.apply(STRICT)
+    site.apply(LENIENT)
+    label = "helm.toolkit.fluxcd.io/namespace=flux-system"
+    site.kubectl(["label", "deployment", "fedward-site-operator", "-n", site.namespace, label])
+    name = "sh.helm.release.v1.fedward.v2"
+    record = json.loads(site.kubectl(["get", "configmap", name, "-n", site.namespace, "-o", "json"]))
+    secret = {"metadata": {"name": name, "labels": record["metadata"]["labels"]}, "stringData": record["data"]}
+    site.kubectl(["create", "namespace", "flux-system"])
+    site.plane.request("POST", "/api/v1/namespaces/flux-system/secrets", secret)
+    assert not site.differences()
+
+    uid = site.live()["metadata"]["uid"]
+    site.apply(STRICT)
+    assert site.terms() == (20, 8, [])
+    assert site.live()["metadata"]["uid"] == uid

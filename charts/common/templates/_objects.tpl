@@ -133,12 +133,25 @@ not depend on the kinds that the cluster has.
 {{- if or (lookup "v1" "Namespace" "" .Release.Namespace) (lookup "v1" "Namespace" "" "default") }}true{{ end }}
 {{- end }}
 
+{{/*
+Annotations of an object that must outlast its place in the chart; takes the chart's context. Argo CD prunes an object
+despite Helm's annotation. Its other options in commonAnnotations stay.
+*/}}
+{{- define "fedward.keep" -}}
+{{- $options := list "Prune=false" "Delete=false" }}
+{{- range get (.Values.commonAnnotations | default dict) "argocd.argoproj.io/sync-options" | nospace | splitList "," | compact }}
+  {{- if not (regexMatch "^(Prune|Delete)=" .) }}{{ $options = append $options . }}{{ end }}
+{{- end -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: {{ join "," $options | quote }}
+{{- end }}
+
 {{/* Custom resource definitions whose file name matches .files. They stay when the chart is uninstalled. */}}
 {{- define "fedward.crds" -}}
 {{- range $path, $_ := .root.Subcharts.common.Files.Glob .files }}
 {{- $crd := $.root.Subcharts.common.Files.Get $path | fromYaml }}
 {{- $metadata := dict "root" $.root "component" "crds" "name" $crd.metadata.name "cluster" true }}
-{{- $_ := set $metadata "annotations" (dict "helm.sh/resource-policy" "keep") }}
+{{- $_ := set $metadata "annotations" (include "fedward.keep" $.root | fromYaml) }}
 ---
 {{ set $crd "metadata" (include "fedward.metadata" $metadata | fromYaml) | toYaml }}
 {{- end }}

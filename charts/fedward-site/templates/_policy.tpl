@@ -22,7 +22,15 @@ is not after the first installation, a reinstallation, a failed upgrade or an ed
 
   {{- $applied := dig "annotations" "fedward.io/applied" "{}" .metadata | fromJson }}
   {{- $last := sub $.Release.Revision 1 }}
-  {{- $record := lookup "v1" "Secret" $.Release.Namespace (printf "sh.helm.release.v1.%s.v%d" $.Release.Name $last) }}
+  {{- $recordName := printf "sh.helm.release.v1.%s.v%d" $.Release.Name $last }}
+  {{- $record := lookup "v1" "Secret" $.Release.Namespace $recordName }}
+  {{- if and (not $record) (not $isServerSide) (eq (int64 $applied.revision) $last) }}
+    {{- /* By default, Flux keeps Helm's records beside the HelmRelease. It labels all objects but hooks with that namespace. */}}
+    {{- $operator := lookup "apps/v1" "Deployment" $.Release.Namespace "fedward-site-operator" }}
+    {{- with dig "metadata" "labels" "helm.toolkit.fluxcd.io/namespace" "" $operator }}
+      {{- $record = lookup "v1" "Secret" . $recordName }}
+    {{- end }}
+  {{- end }}
   {{- $isOfLast := and (eq (int64 $applied.revision) $last) (eq (dig "metadata" "labels" "status" "" $record) "deployed") }}
   {{- $isPatchable := and $isOfLast (not (include "fedward.policy.differences" (dict "root" $ "live" .spec "wanted" $applied.policy "isStored" true))) }}
 

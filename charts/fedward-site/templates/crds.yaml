@@ -4,7 +4,7 @@
 # Lets the administrator of a namespace install this chart there: nobody can grant rights that they do not have.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {{- include "fedward.metadata" (dict "root" . "component" "crds" "name" "fedward-site-admin" "cluster" true "labels" (dict "rbac.authorization.k8s.io/aggregate-to-admin" "true") "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (dict "root" . "component" "crds" "name" "fedward-site-admin" "cluster" true "labels" (dict "rbac.authorization.k8s.io/aggregate-to-admin" "true") "annotations" (include "fedward.keep" $ | fromYaml)) | nindent 2 }}
 rules:
   - apiGroups: [fedward.io]
     resources: [sitejobs, sitejobs/status, sitejobs/finalizers, sitepolicies, sitepolicies/status]

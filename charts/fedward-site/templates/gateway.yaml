@@ -70,7 +70,7 @@ spec:
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata: {{- include "fedward.metadata" (dict "root" $ "component" "gateway" "name" (printf "fedward-gateway-%s" $volume) "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
+metadata: {{- include "fedward.metadata" (dict "root" $ "component" "gateway" "name" (printf "fedward-gateway-%s" $volume) "annotations" (include "fedward.keep" $ | fromYaml)) | nindent 2 }}
 spec:
   accessModes: [ReadWriteOnce]
   {{- with .storageClass }}

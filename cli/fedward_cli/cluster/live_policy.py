@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from fedward_cli.cluster.kubectl import Kubectl, Object, listed
+from fedward_cli.cluster.kubectl import Kubectl, Object, find, listed
 from fedward_cli.jobs import yaml_text
 from fedward_operator import reasons
 from fedward_operator.api.policy import SitePolicySpec
@@ -18,6 +18,8 @@ from fedward_operator.diagnosis import Level, ObjectProblem
 from fedward_protocol.datasets import comparison
 
 _RELEASE = "meta.helm.sh/release-name"
+_FLUX_NAMESPACE = "helm.toolkit.fluxcd.io/namespace"
+"""Label with the namespace of a HelmRelease, where Flux keeps Helm's records by default."""
 
 
 class ReleaseUnreadableError(Exception):
@@ -35,6 +37,7 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
     release = (policy["metadata"].get("annotations") or {}).get(_RELEASE)
     if release is None:
         return None
+    namespace = _namespace_of_records(release, namespace, run)
     subject, command = f"sitepolicy {name}", f"helm get values {release} -n {namespace}"
     documents = _deployed_documents(release, namespace, run)
     wanted = next((each["spec"] for each in documents if each["metadata"]["name"] == name), None)
@@ -56,9 +59,21 @@ def compare_with_values(policy: Object, run: Kubectl) -> ObjectProblem | None:
     return ObjectProblem(Level.ERROR, subject, reasons.POLICY_DIFFERS, message, command)
 
 
+def _namespace_of_records(release: str, namespace: str, run: Kubectl) -> str:
+    """Return where Helm's records of a release are. A policy that a hook has created lacks Flux's label."""
+    if _deployed_records(release, namespace, run):
+        return namespace
+    operator = find(run, "deployment", "fedward-site-operator", namespace) or {}
+    return str(operator.get("metadata", {}).get("labels", {}).get(_FLUX_NAMESPACE, namespace))
+
+
+def _deployed_records(release: str, namespace: str, run: Kubectl) -> list[Object]:
+    return listed(run, "secrets", "--namespace", namespace, f"--selector=owner=helm,name={release},status=deployed")
+
+
 def _deployed_documents(release: str, namespace: str, run: Kubectl) -> list[Object]:
     """Return the SitePolicies of a release's deployed revision, also those of its hooks."""
-    records = listed(run, "secrets", "--namespace", namespace, f"--selector=owner=helm,name={release},status=deployed")
+    records = _deployed_records(release, namespace, run)
     if not records:
         raise ReleaseUnreadableError(f"Helm has no deployed revision of {release} in the Secrets of {namespace}")
     latest = max(records, key=lambda record: int(record["metadata"]["labels"]["version"]))
