@@ -21,6 +21,7 @@ spec:
   resources:
     requests: {storage: 5Gi}
 ---
+# Network policies add up: the pod has no network only if no other policy selects it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: dicom-import}
@@ -40,7 +41,7 @@ spec:
         onExitCodes: {operator: In, values: [1, 2]}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: dicom-import}
+      labels: {app.kubernetes.io/name: dicom-import, fedward.io/component: import}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false

@@ -91,6 +91,9 @@ crds:
 networkPolicy:
   # Create the network policies of this chart. That of the training pods always exists.
   enabled: true
+  # No trainer or inspection runs while another NetworkPolicy allows it further connections, unless that policy is listed
+  # here as NAME@DIGEST, which `fedward doctor` prints. A researcher's code can send scans through an accepted policy.
+  accepted: []
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

@@ -20,6 +20,7 @@ from fedward_operator.conditions import find, holds
 from fedward_operator.kube import kinds
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_SIDE
+from fedward_operator.site import isolation
 from fedward_operator.site.terms import Objection, risks
 
 if TYPE_CHECKING:
@@ -107,12 +108,23 @@ def _check(found: Object) -> Iterator[ObjectProblem]:
     for each in _bad(conditions):
         if each["type"] == "Degraded" and sites:
             continue
+        if each["type"] == isolation.CONDITION:
+            yield isolation_problem(found, each["reason"], each["message"])
+            continue
         is_error = each["status"] != "Unknown" and each["type"] not in _ONLY_WARNINGS
         message = each.get("message") or f"{each['type']} is {each['status']}"
         yield ObjectProblem(Level.ERROR if is_error else Level.WARNING, subject, each["reason"], message, command)
     for site in sites:
         message = site.get("message") or site["state"]
         yield ObjectProblem(Level.WARNING, f"{subject}, site {site['name']}", site["reason"], message, command)
+
+
+def isolation_problem(policy: Object, reason: str, message: str) -> ObjectProblem:
+    """Return the problem of a SitePolicy whose condition Isolated is false."""
+    metadata = policy["metadata"]
+    level = Level.WARNING if reason == reasons.NETWORK_POLICY_ACCEPTED else Level.ERROR
+    command = f"kubectl describe networkpolicy -n {metadata['namespace']}"
+    return ObjectProblem(level, f"sitepolicy {metadata['name']}", reason, message, command)
 
 
 def _risks(policy: Object) -> list[Objection]:

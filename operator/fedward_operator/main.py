@@ -128,6 +128,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--audit-log", metavar="HOST:PORT", help="where the operator reaches the gateway, to record decisions")
     add("--gateway-ca", default="fedward-federation-ca", help="ConfigMap whose ca.crt trainers trust")
     add("--storage-class", help="StorageClass of the trainers' claims if the policy has no stateVolume")
+    add("--accept-network-policy", action="append", default=[], metavar="NAME@DIGEST", help="it may open trainers")
     for role in (hub, site):
         add = role.add_argument
         add("--federation", required=True, help="SPIFFE trust domain")

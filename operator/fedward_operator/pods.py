@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -61,6 +61,7 @@ class PodView:
     lost_with_node: bool = False
     gone_by: str | None = None
     node: str = ""
+    labels: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @property
     def ended(self) -> bool:
@@ -140,6 +141,7 @@ def view_pod(item: Mapping[str, Any], *, is_private: bool = False) -> PodView:
         lost_with_node=_is_lost_with_node(status),
         node=(item.get("spec") or {}).get("nodeName", ""),
         gone_by=metadata.get("deletionTimestamp"),
+        labels=labels,
     )
 
 

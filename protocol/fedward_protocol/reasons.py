@@ -114,7 +114,7 @@ _SENTENCES: dict[Reason, str] = {
     Reason.SECURE_AGGREGATION_FAILED: "secure aggregation cannot continue without a risk for a site's update",
     Reason.AUDIT_FAILED: "the audit log could not be written, so nothing was sent",
     Reason.HUB_UNREACHABLE: "the gateway cannot reach the aggregator",
-    Reason.NETWORK_OPEN: "the cluster does not enforce network policies",
+    Reason.NETWORK_OPEN: "the cluster does not enforce network policies on all of a trainer's traffic",
     Reason.DATASET_EMPTY: "the dataset has no usable training case",
     Reason.DATASET_FORMAT_UNKNOWN: "the folder's layout is unknown",
     Reason.DATASET_UNREADABLE: "the data set's folder cannot be opened",

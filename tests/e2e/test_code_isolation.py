@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 from hack.federation.installation import HUB_PORT, RESEARCH, ended, pods, scrape
+from hack.kube.waiting import wait_until
 
 pytestmark = pytest.mark.e2e
 
@@ -82,6 +84,53 @@ def test_each_refusal_is_in_the_gateways_log_and_metrics(attempted):
 def test_the_job_completes_despite_the_attacks(attempted):
     status = attempted[0].wait_for_end(JOB)
     assert (ended(status), status["round"]) == ("Completed", 2)
+
+
+CONNECT = """
+import socket, sys
+with socket.socket() as client:
+    client.settimeout(3)
+    print(client.connect_ex((sys.argv[1], 9090)) == 0)
+"""
+
+
+def test_another_policy_stops_the_trainer_and_opens_it_only_once_it_is_accepted(federation, pausing):
+    """The policy lets the pods of the namespace reach each other's metrics, of which the test uses the gateway's."""
+    hospital, job = federation.hospital, "beside"
+    gateway = service_address(hospital, "north", "fedward-gateway")
+    neighbours, metrics = [{"podSelector": {}}], [{"protocol": "TCP", "port": 9090}]
+    rules = {"ingress": [{"from": neighbours, "ports": metrics}], "egress": [{"to": neighbours, "ports": metrics}]}
+    policy = {"metadata": {"name": "metrics"}, "spec": {"podSelector": {}, **rules}}
+
+    def trainers():
+        found = pods(hospital, "north", "trainer")
+        running = [pod["metadata"]["name"] for pod in found if pod["status"]["phase"] == "Running"]
+        return [name for name in running if name.startswith(job)]
+
+    def reaches_metrics():
+        (name,) = wait_until("a trainer runs", trainers)
+        return "True" in hospital.kubectl("exec", "-n", "north", name, "--", "python3.11", "-c", CONNECT, gateway)
+
+    def references():
+        return re.findall(r"metrics@\w+", hospital.kubectl("get", "spol", "-n", "north", "-o", "json"))
+
+    pause = federation.folder / "data/north/pause-1"
+    pause.touch()
+    federation.apply(job, ["north"], model=pausing, rounds={"count": 1, "quorum": 1, "minSites": 1})
+    try:
+        federation.wait_for_round(job, 1)
+        assert not reaches_metrics()
+        hospital.plane.request("POST", "/apis/networking.k8s.io/v1/namespaces/north/networkpolicies", policy)
+        wait_until("the trainer has stopped", lambda: not trainers())
+        (reference,) = wait_until("the SitePolicy names the policy", references)
+        federation.upgrade_site("north", "--set-json", f'networkPolicy.accepted=["{reference}"]')
+        wait_until("the accepted policy lets the trainer through", reaches_metrics)
+        pause.unlink()
+        assert ended(federation.wait_for_end(job)) == "Completed"
+    finally:
+        pause.unlink(missing_ok=True)
+        hospital.kubectl("delete", "networkpolicy", "metrics", "-n", "north", "--ignore-not-found")
+        federation.hub.kubectl("delete", "fjob", job, "-n", RESEARCH)
 
 
 def service_address(cluster, namespace, name):

@@ -40,6 +40,9 @@ spec:
             {{- with .Values.gateway.state.storageClass }}
             - --storage-class={{ . }}
             {{- end }}
+            {{- range .Values.networkPolicy.accepted }}
+            - --accept-network-policy={{ . }}
+            {{- end }}
             - --metrics=0.0.0.0:9090
           env:
             - name: POD_NAME

@@ -13,9 +13,10 @@ rules:
   - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch, create, patch]}
   - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, watch, create, patch, delete]}
   - {apiGroups: [""], resources: [configmaps], verbs: [create, patch]}
-  - {apiGroups: [""], resources: [pods], verbs: [list, watch]}
+  # It deletes a pod only to end a trainer or an inspection at once when its network opens.
+  - {apiGroups: [""], resources: [pods], verbs: [list, watch, delete]}
   - {apiGroups: [""], resources: [events], verbs: [list, watch, create]}
-  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [create]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch, create]}
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies]
     resourceNames: [fedward-trainers, fedward-inspections]

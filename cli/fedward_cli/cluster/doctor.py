@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from fedward_cli.cluster.isolation import check_amazon_egress, check_network_policies, other_policy_kinds
 from fedward_cli.cluster.kubectl import (
     ClusterError,
     ForbiddenError,
     KindUnknownError,
     Kubectl,
+    Object,
     find,
     kubectl,
     listed,
@@ -66,7 +68,35 @@ def examine(namespace: str | None, run: Kubectl = kubectl) -> Diagnosis:
             unreadable.append(f"{unknown}; that takes the right to {error.right}")
         except ReleaseUnreadableError as error:
             unreadable.append(f"{unknown}; {error}")
-    return Diagnosis(findings, unreadable, len(objects))
+    openings, unchecked = _examine_isolation(objects, run)
+    findings = sorted([*findings, *openings], key=lambda finding: finding.level is not Level.ERROR)
+    return Diagnosis(findings, [*unreadable, *unchecked], len(objects))
+
+
+def _examine_isolation(objects: list[Object], run: Kubectl) -> tuple[list[ObjectProblem], list[str]]:
+    """Return what opens the trainers of the sites among these objects, and what could not be checked."""
+    policies = [each for each in objects if each["kind"] == "SitePolicy"]
+    if not policies:
+        return [], []
+    operators = {
+        each["metadata"]["namespace"]: each
+        for each in objects
+        if (each["kind"], each["metadata"]["name"]) == ("Deployment", "fedward-site-operator")
+    }
+    findings, unchecked = list(check_amazon_egress(run)), []
+    for policy in policies:
+        if operator := operators.get(policy["metadata"]["namespace"]):
+            try:
+                findings += check_network_policies(operator, policy, run)
+            except ForbiddenError as error:
+                unchecked.append(f"whether a network policy opens trainers; that takes the right to {error.right}")
+    try:
+        others = other_policy_kinds(run)
+    except ClusterError:  # kubectl fails if any of the cluster's API services is down
+        others = ["the network plugin's own policies"]
+    if others:
+        unchecked.append(f"whether {', '.join(others)} open trainers; ask the cluster's administrator")
+    return findings, unchecked
 
 
 def require_role(role: str, namespace: str, run: Kubectl = kubectl) -> None:

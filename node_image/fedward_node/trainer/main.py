@@ -8,9 +8,7 @@ import contextlib
 import logging
 import os
 import signal
-import socket
 import sys
-import time
 from collections.abc import Sequence
 from importlib import import_module
 from pathlib import Path
@@ -21,6 +19,8 @@ from pydantic import ValidationError
 from fedward_imaging.training.openmp import limit_spinning
 from fedward_node.trainer.agent import Assignment, take_part
 from fedward_node.trainer.baseline import compare_with_baselines
+from fedward_node.trainer.isolation import check_isolation
+from fedward_node.trainer.isolation import wait_for_isolation as wait_for_isolation  # its released import path
 from fedward_node.trainer.launch import create_first_model
 from fedward_node.trainer.program import FreshPodError, ProgramProcess
 from fedward_protocol import job_token, logs
@@ -74,7 +74,7 @@ def _run(chosen: argparse.Namespace) -> int:
 
         return print_gpus()
     if chosen.command == "isolate":
-        wait_for_isolation(os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"]))
+        check_isolation()
         return 0
     try:
         plan = Plan.parse(chosen.plan.read_bytes())
@@ -110,23 +110,6 @@ def _run(chosen: argparse.Namespace) -> int:
                 plan, chosen.job_token, chosen.state, chosen.gateway, chosen.gateway_ca, chosen.data
             )
             return asyncio.run(_until_stopped(assignment, program))
-
-
-def wait_for_isolation(host: str, port: int, seconds: float = 30) -> None:
-    """Wait until network policies block an address; some network plugins apply them only after a pod has started.
-
-    Raises:
-        RefusedError: the address is still reachable.
-    """
-    ends_at = time.monotonic() + seconds
-    while True:
-        try:
-            socket.create_connection((host, port), timeout=1).close()
-        except OSError:
-            return
-        if time.monotonic() > ends_at:
-            raise RefusedError(Reason.NETWORK_OPEN, f"connected to {host}:{port}")
-        time.sleep(0.1)
 
 
 async def _until_stopped(assignment: Assignment, program: ProgramProcess) -> int:

@@ -172,9 +172,13 @@ class Client:
         answer = await self._send("create", "POST", path, body=body)
         return str(answer["status"]["token"])
 
-    async def delete(self, kind: Kind, namespace: str | None, name: str, uid: str | None = None) -> None:
+    async def delete(
+        self, kind: Kind, namespace: str | None, name: str, uid: str | None = None, *, grace_s: int | None = None
+    ) -> None:
         """Delete an object and its dependents; with `uid`, only that object. Missing objects are no error."""
         options: Object = {"propagationPolicy": "Background"}
+        if grace_s is not None:
+            options["gracePeriodSeconds"] = grace_s
         if uid is not None:
             options["preconditions"] = {"uid": uid}
         try:

@@ -22,7 +22,7 @@ from fedward_operator.site.cache import WATCHED, SiteCaches, SiteSettings
 from fedward_operator.site.inspection import PolicyReconciler
 from fedward_operator.site.membership import Membership, SecretStore, cohort_key, offer_of, signing_key
 from fedward_operator.site.mirror import Mirror
-from fedward_operator.site.network_policies import keep_network_policies
+from fedward_operator.site.network_policies import IsolationGuard, keep_network_policies
 from fedward_operator.site.reconciler import SiteJobReconciler
 from fedward_operator.site.sharing import published
 
@@ -94,7 +94,7 @@ async def add_controllers(
     manager.run(membership.run)
     manager.run(follow_hub)
     manager.run(audit.run)
-    manager.run(lambda: keep_network_policies(client, settings))
+    manager.run(lambda: keep_network_policies(client, settings, IsolationGuard(client, caches, settings)))
     manager.control(site_jobs, reconciler.reconcile)
     manager.control(policies, reconcile_policy)
     manager.control(mirrors, mirror.reconcile, after=[hub_jobs.synced])

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -13,6 +14,7 @@ from fedward_operator.kube.informer import Cache, Key
 from fedward_operator.kube.kinds import Kind
 from fedward_operator.naming import LABEL_COMPONENT, LABEL_SITE_JOB
 from fedward_operator.pods import PodView, view_pod
+from fedward_operator.site.isolation import DataPod, NetworkPolicyView, view_network_policy
 from fedward_operator.site.views import Object as Object  # its released import path
 from fedward_operator.site.views import (
     OwnedView,
@@ -44,6 +46,7 @@ class SiteSettings:
     audit_log: str | None = None
     cohort_key: bytes = field(default=b"", repr=False)
     """No option: the operator reads it from its Secret."""
+    accept_network_policy: Sequence[str] = ()
 
 
 class SiteCaches:
@@ -78,6 +81,10 @@ class SiteCaches:
             elif self.inspections.get(refusal.job) is not None:
                 self.queue_policies()
 
+        def network_policy_changed(*_: object) -> None:
+            self.network_policies_changed.set()
+            self.queue_all()
+
         self.hub_jobs: Cache[SiteJobView] = Cache(view_site_job, hub_job_changed)
         self.site_jobs: Cache[SiteJobView] = Cache(view_site_job, site_job_changed)
         self.policies: Cache[PolicyView] = Cache(view_policy, lambda *_: self.queue_all())
@@ -95,6 +102,10 @@ class SiteCaches:
             view_inspection_pod, lambda *_: self.queue_policies(), lambda pod: pod.owner
         )
         self.refusals: Cache[pods.Refusal] = Cache(pods.view_refusal, pod_refused, lambda refusal: refusal.job)
+        self.network_policies: Cache[NetworkPolicyView] = Cache(view_network_policy, network_policy_changed)
+        self.network_policies_changed = asyncio.Event()
+        self.relabelled_pods: dict[str, DataPod] = {}
+        """By component, the last pod that a network policy opened through labels which the operator did not set."""
 
     def trainer_of(self, job: SiteJobView) -> pods.JobView | None:
         """Return the trainer of a SiteJob's current attempt, not that of a deleted SiteJob with the same name."""
@@ -124,6 +135,7 @@ WATCHED: Mapping[str, tuple[Kind, Mapping[str, str]]] = {
     "inspection_pods": (kinds.POD, {"labelSelector": f"{LABEL_COMPONENT}=inspection"}),
     "tokens": (kinds.SECRET, {"labelSelector": LABEL_SITE_JOB}),
     "claims": (kinds.CLAIM, {"labelSelector": LABEL_SITE_JOB}),
+    "network_policies": (kinds.NETWORK_POLICY, {}),
     "refusals": (kinds.EVENT, {"fieldSelector": "reason=FailedCreate,involvedObject.kind=Job"}),
 }
 """Kind and selector for the caches that are filled from the hospital's cluster."""

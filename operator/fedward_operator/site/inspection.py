@@ -21,6 +21,9 @@ from fedward_operator.kube.client import ApiError, Client
 from fedward_operator.pods import JobView, PodView, Problem, diagnose, explain_refusal
 from fedward_operator.site import resources
 from fedward_operator.site.cache import SiteCaches, SiteSettings
+from fedward_operator.site.decide import RETRY_REFUSED_S
+from fedward_operator.site.isolation import INSPECTION
+from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError
 from fedward_operator.site.sharing import hold_statistics, shared_of, within_terms
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.inspection import Inspection, Report, show_counts
@@ -44,6 +47,7 @@ class ObservedDatasets:
         before: the last results by dataset.
         pods, not_created: by the uid of the Job.
         in_use: datasets of running trainers.
+        is_isolated: no network policy opens inspections without the hospital's consent.
     """
 
     datasets: Sequence[Dataset]
@@ -55,6 +59,7 @@ class ObservedDatasets:
     in_use: frozenset[str]
     now: datetime
     min_cases: int = 0
+    is_isolated: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +122,9 @@ def _held(dataset: Dataset, result: InspectedDataset, seen: ObservedDatasets) ->
 
 
 def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: ObservedDatasets) -> _Step:
-    before, is_in_use = seen.before.get(dataset.name), dataset.name in seen.in_use
+    before = seen.before.get(dataset.name)
+    # A trainer may need the volume on another node.
+    must_wait = dataset.name in seen.in_use or not seen.is_isolated
     if before is None or before.basis != basis:
         before = InspectedDataset(name=dataset.name, basis=basis)
     if job is None:
@@ -126,13 +133,12 @@ def _next_step(dataset: Dataset, basis: str, job: JobView | None, seen: Observed
             left = last + (_RETRY if before.cases is None else _REPEAT) - seen.now
             if left > timedelta(0):
                 return _Step(before, again_s=left.total_seconds())
-        return _Step(before if last else _in_progress(before, reasons.WAITING), is_due=not is_in_use)
+        return _Step(before if last else _in_progress(before, reasons.WAITING), is_due=not must_wait)
     if job.ended_at is not None:
         if before.inspected_at == job.ended_at:
             return _Step(before, is_over=not job.deleting)
         return _read_result(before, job, job.ended_at, seen)
-    if is_in_use:
-        # The trainer may need the volume on another node.
+    if must_wait:
         return _Step(_in_progress(before, reasons.WAITING), is_over=not job.deleting)
     return _watch(before, job, seen)
 
@@ -308,6 +314,7 @@ class PolicyReconciler:
     ) -> None:
         self._client, self._caches, self._settings, self._now = client, caches, settings, now
         self._connection, self._writer = connection, writer
+        self._guard = IsolationGuard(client, caches, settings)
 
     def cases(self) -> dict[str, int]:
         policies = self._caches.policies.values()
@@ -330,6 +337,7 @@ class PolicyReconciler:
 
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a policy; return the seconds after which to do so again."""
+        await self._guard.stop_exposed_pods()
         policy = self._caches.policies.get((self._settings.namespace, name))
         if policy is None:
             return None
@@ -355,7 +363,7 @@ class PolicyReconciler:
                     datasets_condition(results, spec.datasets),
                 ]
                 findings.append(opt_outs_condition(results))
-        findings.append(self._connection())
+        findings += [self._guard.condition(), self._connection()]
         status = build_status(policy, findings, self._caches.site_jobs.values(), results, self._now())
         about = {"namespace": self._settings.namespace, "name": name, "uid": policy.uid}
         delayed_s = await self._writer.update(about, policy.status, status)
@@ -373,8 +381,10 @@ class PolicyReconciler:
         manifest = resources.inspection_job(policy, spec, decision.start, basis, self._settings)
         try:
             # The network policy first: the pod reads patient data.
-            await self._client.apply(kinds.NETWORK_POLICY, resources.inspection_network_policy(self._settings))
+            await self._guard.prepare(INSPECTION)
             self._caches.inspections.put(await self._client.apply(kinds.JOB, manifest))
+        except NotIsolatedError:
+            return decision.results, RETRY_REFUSED_S
         except ApiError as error:
             if not error.is_final:
                 raise
@@ -401,4 +411,5 @@ class PolicyReconciler:
             in_use=frozenset(job.spec["dataset"] for job in running if job is not None),
             now=self._now(),
             min_cases=spec.privacy.min_cases,
+            is_isolated=self._guard.objection(INSPECTION) is None,
         )

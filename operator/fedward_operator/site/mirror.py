@@ -52,6 +52,8 @@ def _message_for_hub(condition: Mapping[str, Any], verdict: Mapping[str, Any]) -
     message: str = condition.get("message", "")
     if reason in WITHOUT_SLOT:
         return WITHOUT_SLOT[reason]  # without the names of the other jobs
+    if reason == reasons.NETWORK_POLICY_OPEN:
+        return f"the hospital has to correct a network policy first; {_WITHHELD}"
     # The admission rules write their messages for the researcher, from the job and the policy alone.
     if not message or message == verdict.get("message") or reason in _FIXED_SENTENCES:
         return message

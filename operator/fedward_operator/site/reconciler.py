@@ -37,8 +37,9 @@ from fedward_operator.site.decide import (
     decide,
     find_outcome,
 )
+from fedward_operator.site.isolation import TRAINER
 from fedward_operator.site.mirror import Mirror as Mirror  # its released import path
-from fedward_operator.site.network_policies import keep_network_policies
+from fedward_operator.site.network_policies import IsolationGuard, NotIsolatedError, keep_network_policies
 from fedward_operator.site.queue import Candidate, Place, allocate, patience_left_s
 from fedward_operator.site.retention import find_expiry
 from fedward_operator.site.status import build_status
@@ -77,6 +78,7 @@ class SiteJobReconciler:
         self._record_erasure = record_erasure
         self._client, self._caches, self._key, self._settings, self._now = client, caches, key, settings, now
         self._writer = writer
+        self._guard = IsolationGuard(client, caches, settings)
         self._last_places: dict[str, Place] = {}
         self._last_occupants: set[str] = set()
 
@@ -89,6 +91,7 @@ class SiteJobReconciler:
 
     async def reconcile(self, name: str) -> float | None:
         """Reconcile a SiteJob; return the seconds after which to do so again."""
+        await self._guard.stop_exposed_pods()
         job = self._caches.site_jobs.get((self._settings.namespace, name))
         policy = self.policy()
         try:
@@ -201,7 +204,11 @@ class SiteJobReconciler:
             return Rejected(reasons.SITE_MISMATCH, f"this is the site {settings.site} of {settings.federation}")
         if len(self._caches.policies) > 1:
             return Pending(reasons.MULTIPLE_SITE_POLICIES, "the hospital has several SitePolicies")
-        return admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
+        verdict = admit(spec, policy, settings.trainer_image, find_approval(job, spec), now)
+        would_run = isinstance(verdict, Admitted) or verdict.reason == reasons.OUTSIDE_WINDOW
+        if would_run and (objection := self._guard.objection(TRAINER)):
+            return Pending(reasons.NETWORK_POLICY_OPEN, objection)
+        return verdict
 
     def _places(self, policy: SitePolicySpec | None, now: datetime, admitted: str | None = None) -> dict[str, Place]:
         """Return the places of the jobs that may run by their statuses, and of one whose status may be outdated."""
@@ -241,10 +248,7 @@ class SiteJobReconciler:
         trainers, state = caches.trainers.of(job.name), caches.claims.get((settings.namespace, naming.state(job.name)))
         volume = resources.state_volume(spec, policy, settings)
         try:
-            for each in trainers:
-                # An earlier attempt, one that was started under other rules, or that of a deleted job with this name.
-                if not each.deleting and (each.attempt != spec.attempt or each.basis != basis):
-                    await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
+            await self._delete_outdated(job.name, spec.attempt, basis)
             if volume and state is not None and (state.controller != job.uid or (state.deleting and not trainers)):
                 return Problem(reasons.VOLUME_PENDING, "an earlier volume of a job with this name is being deleted")
             writes = []
@@ -263,6 +267,8 @@ class SiteJobReconciler:
             if may_start and has_room and not any(each.attempt == spec.attempt for each in trainers):
                 writes.append(self._start(resources.trainer_job(job, spec, admitted, policy, basis, settings)))
             await asyncio.gather(*writes)
+        except NotIsolatedError as error:
+            return Problem(reasons.NETWORK_POLICY_OPEN, str(error))
         except ValueError as error:
             return Problem(reasons.JOB_TOKEN_TOO_LONG, str(error))
         except ApiError as error:
@@ -272,9 +278,15 @@ class SiteJobReconciler:
             return explain_refusal(error.message)
         return None
 
+    async def _delete_outdated(self, name: str, attempt: int, basis: str) -> None:
+        """Delete the trainer of an earlier attempt, of other rules, or of a deleted job with this name."""
+        for each in self._caches.trainers.of(name):
+            if not each.deleting and (each.attempt != attempt or each.basis != basis):
+                await self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
+
     async def _start(self, trainer: Mapping[str, Any]) -> None:
-        """Apply the network policy, and only then the Job: it runs the researcher's code next to patient data."""
-        await self._client.apply(kinds.NETWORK_POLICY, resources.network_policy(self._settings))
+        """Close the network, and only then apply the Job: it runs the researcher's code next to patient data."""
+        await self._guard.prepare(TRAINER)
         await self._apply("trainers", kinds.JOB, trainer)
 
     async def _apply(self, cache: str, kind: kinds.Kind, manifest: Mapping[str, Any]) -> None:

@@ -24,6 +24,7 @@ from fedward_operator.pods import TMP, failure_policy, mount, restricted_contain
 from fedward_operator.site.admission import Admitted, find_approval, gpu_resource
 from fedward_operator.site.cache import SiteSettings
 from fedward_operator.site.decide import FRESH_POD, restarts_of
+from fedward_operator.site.isolation import INSPECTION, TRAINER, gateway_rule
 from fedward_operator.site.views import PolicyView, SiteJobView
 from fedward_protocol.datasets.cohort import KEY_FILE, key_id
 from fedward_protocol.datasets.inspection import MIN_CASES_VARIABLE, PARTS_VARIABLE, REPORT_PARTS
@@ -34,9 +35,6 @@ Manifest = dict[str, Any]
 
 REFUSED = 4
 """Exit code of a trainer or inspection that would fail again."""
-
-INSPECTION = "inspection"
-"""Component of the pods that inspect datasets."""
 
 # These scripts are not subcommands, so that they work in trainer images of every version.
 _INSPECT_WITH_LOCK = """\
@@ -201,7 +199,7 @@ def trainer_job(
     restarts = restarts_of(owner.status, job.attempt)
     labels = {
         **(policy.trainer_labels or {}),
-        naming.LABEL_COMPONENT: "trainer",
+        naming.LABEL_COMPONENT: TRAINER,
         naming.LABEL_SITE_JOB: owner.name,
         naming.LABEL_ATTEMPT: str(job.attempt),
         naming.TRAINER_DIGEST: basis,
@@ -272,6 +270,7 @@ def _trainer_pod(
     trainer["terminationMessagePolicy"] = "File"
     # Some network plugins apply policies only after a pod has started. The researcher's code must not start before.
     isolate = restricted_container("isolate", settings.trainer_image, ["isolate"], mounts=[])
+    isolate["env"] = [{"name": "FEDWARD_POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}]
     pod = restricted_pod(
         settings.pod_template,
         labels,
@@ -359,10 +358,7 @@ def _data_volume(volume: Volume) -> Manifest:
 
 def network_policy(settings: SiteSettings) -> Manifest:
     """Return the network policy of trainers: only the gateway is reachable, not even DNS, which could leak data."""
-    gateway = {"podSelector": {"matchLabels": {naming.LABEL_COMPONENT: "gateway"}}}
-    port = int(settings.gateway.rpartition(":")[2])
-    egress = [{"to": [gateway], "ports": [{"protocol": "TCP", "port": port}]}]
-    return _network_policy("fedward-trainers", "trainer", egress, settings)
+    return _network_policy("fedward-trainers", TRAINER, [gateway_rule(settings.gateway)], settings)
 
 
 def inspection_network_policy(settings: SiteSettings) -> Manifest:

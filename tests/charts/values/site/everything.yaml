@@ -17,7 +17,7 @@ imageRegistry: registry.hospital.example/fedward
 imagePullSecrets: [{name: registry}]
 nodeSelector: {kubernetes.io/os: linux}
 tolerations: [{key: role, operator: Exists}]
-networkPolicy: {apiServer: {cidrs: [192.0.2.10/32], ports: [6443]}, hub: {cidrs: [198.51.100.9/32]}}
+networkPolicy: {accepted: [allow-dns@0123456789abcdef], apiServer: {cidrs: [192.0.2.10/32], ports: [6443]}, hub: {cidrs: [198.51.100.9/32]}}
 monitoring: {enabled: true, labels: {release: monitoring}}
 commonLabels: {cost-centre: "4711"}
 commonAnnotations: {example.org/contact: radiology-it}

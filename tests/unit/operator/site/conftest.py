@@ -32,6 +32,10 @@ class Api:
 
     def __init__(self, refused=()):
         self.refused, self.writes = refused, []
+        self.network_policies = []
+
+    async def pages(self, kind, namespace, selector):
+        yield self.network_policies, "1"
 
     async def apply(self, kind, manifest, *, subresource=""):
         if kind in self.refused:
@@ -42,7 +46,7 @@ class Api:
     async def create(self, kind, manifest):
         return await self.apply(kind, manifest, subresource="create")
 
-    async def delete(self, kind, namespace, name, uid=None):
+    async def delete(self, kind, namespace, name, uid=None, *, grace_s=None):
         self.writes.append(("delete", kind.name, uid))
 
     def status(self):

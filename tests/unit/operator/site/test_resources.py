@@ -71,6 +71,7 @@ def test_patient_data_stays_off_the_nodes_of_operator_and_gateway():
 
 def test_the_hospitals_own_image_waits_for_network_policies_before_a_trainer_starts():
     (isolate,) = trainer(image="example.org/somebody/else:1")["initContainers"]
+    assert isolate["env"] == [{"name": "FEDWARD_POD_IPS", "valueFrom": {"fieldRef": {"fieldPath": "status.podIPs"}}}]
     assert (isolate["image"], isolate["volumeMounts"]) == (SETTINGS.trainer_image, [])
 
 

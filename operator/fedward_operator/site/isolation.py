@@ -1,0 +1,202 @@
+"""Find the NetworkPolicies that open pods with patient data. Nothing here reads or writes anything.
+
+Network policies add up: a pod may use every connection that any policy allows. So the operator's own policies isolate
+a trainer only while no other one allows more. Ingress counts too, because data flow both ways over a connection.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from fedward_operator import naming, reasons
+from fedward_operator.conditions import Finding
+
+Object = Mapping[str, Any]
+Labels = Mapping[str, str]
+
+CONDITION = "Isolated"
+TRAINER = "trainer"
+INSPECTION = "inspection"
+"""Component of the pods that inspect datasets."""
+
+_DIRECTIONS = ("egress", "ingress")
+_VARYING_PREFIXES = ("fedward.io/", "batch.kubernetes.io/", "kueue.x-k8s.io/", "topology.kubernetes.io/")
+_VARYING_NAMES = ("job-name", "controller-uid")
+"""Labels with these prefixes or names differ from pod to pod, so any requirement on them may hold for the next one."""
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkPolicyView:
+    """A NetworkPolicy.
+
+    Attributes:
+        digest: of its selector and rules.
+        rules: what it allows, for each direction that it restricts.
+    """
+
+    name: str
+    digest: str
+    selector: Object
+    rules: Mapping[str, Sequence[Object]]
+
+    @property
+    def reference(self) -> str:
+        """The text with which a hospital accepts the policy as it is now."""
+        return f"{self.name}@{self.digest}"
+
+
+@dataclass(frozen=True, slots=True)
+class DataPod:
+    """A pod that mounts patient data. If it `is_planned`, it stands for all that the operator may still create."""
+
+    labels: Labels
+    is_planned: bool = False
+
+    @property
+    def component(self) -> str:
+        return self.labels.get(naming.LABEL_COMPONENT, "")
+
+
+@dataclass(frozen=True, slots=True)
+class Opening:
+    """A policy that allows pods with patient data more than the operator's own policies do.
+
+    Attributes:
+        has_changed: the hospital has accepted a policy of this name with other rules.
+        is_foreseen: it selects planned pods, and not just a pod that had other labels than those.
+    """
+
+    policy: NetworkPolicyView
+    components: Sequence[str]
+    directions: Sequence[str]
+    is_accepted: bool
+    has_changed: bool
+    is_foreseen: bool
+
+    def __str__(self) -> str:
+        pods = " and ".join(f"{component}s" for component in self.components)
+        text = f"the NetworkPolicy {self.policy.name} opens the {' and '.join(self.directions)} of {pods}"
+        if self.has_changed:
+            text += ", and has changed since it was accepted"
+        if not self.is_foreseen:
+            text += ", because a pod had other labels than the operator sets"
+        return text
+
+
+@dataclass(frozen=True, slots=True)
+class Isolation:
+    """What a site allows its pods with patient data.
+
+    Attributes:
+        gateway: host and port at which trainers reach the gateway.
+        accepted: references of the policies that the hospital accepts.
+        pod_template: the chart's settings for all pods.
+    """
+
+    gateway: str
+    accepted: Collection[str] = ()
+    pod_template: Object = field(default_factory=dict)
+
+    def planned_pods(self, site_policy: Object) -> list[DataPod]:
+        """Return the trainers and inspections that may start under a SitePolicy's spec."""
+        common = self.pod_template.get("metadata", {}).get("labels", {})
+        trainer = {**common, **(site_policy.get("trainerLabels") or {}), naming.LABEL_COMPONENT: TRAINER}
+        inspection = {**common, naming.LABEL_COMPONENT: INSPECTION}
+        return [DataPod(trainer, is_planned=True), DataPod(inspection, is_planned=True)]
+
+    def openings(self, policies: Iterable[NetworkPolicyView], pods: Sequence[DataPod]) -> list[Opening]:
+        """Return the policies that open any of the pods. No name or label exempts one, not even the chart's."""
+        found = []
+        accepted_names = {reference.partition("@")[0] for reference in self.accepted}
+        for policy in sorted(policies, key=lambda each: each.name):
+            opened = [(pod, way) for pod in pods for way in _DIRECTIONS if self._opens(policy, pod, way)]
+            if not opened:
+                continue
+            is_accepted = policy.reference in self.accepted
+            opening = Opening(
+                policy,
+                components=list(dict.fromkeys(pod.component for pod, _ in opened)),
+                directions=sorted({way for _, way in opened}),
+                is_accepted=is_accepted,
+                has_changed=not is_accepted and policy.name in accepted_names,
+                is_foreseen=any(pod.is_planned for pod, _ in opened),
+            )
+            found.append(opening)
+        return found
+
+    def exposes(self, policies: Sequence[NetworkPolicyView], pod: DataPod) -> bool:
+        """Return whether a pod is open without the hospital's consent: by a policy, or because none restricts it."""
+        restricted = {way for policy in policies if _selects(policy.selector, pod) for way in policy.rules}
+        return restricted != set(_DIRECTIONS) or bool(objection(self.openings(policies, [pod])))
+
+    def _opens(self, policy: NetworkPolicyView, pod: DataPod, direction: str) -> bool:
+        needed = [gateway_rule(self.gateway)] if (pod.component, direction) == (TRAINER, "egress") else []
+        allows_more = any(rule not in needed for rule in policy.rules.get(direction, ()))
+        return allows_more and _selects(policy.selector, pod)
+
+
+def gateway_rule(gateway: str) -> dict[str, Any]:
+    """Return the only egress rule of trainers, given the gateway's host and port."""
+    pods = {"podSelector": {"matchLabels": {naming.LABEL_COMPONENT: "gateway"}}}
+    return {"to": [pods], "ports": [{"protocol": "TCP", "port": int(gateway.rpartition(":")[2])}]}
+
+
+def view_network_policy(item: Object) -> NetworkPolicyView:
+    """Reduce a NetworkPolicy as the API server returns it, which always sets `policyTypes`."""
+    spec = item["spec"]
+    selector = spec.get("podSelector") or {}
+    rules = {way: spec.get(way) or [] for way in _DIRECTIONS if way.capitalize() in spec["policyTypes"]}
+    # Hospitals keep this digest in their values, so its computation must never change.
+    digest = hashlib.sha256(json.dumps([selector, rules], sort_keys=True).encode()).hexdigest()[:16]
+    return NetworkPolicyView(item["metadata"]["name"], digest, selector, rules)
+
+
+def objection(openings: Iterable[Opening]) -> str | None:
+    """Return cause and remedy of the openings that the hospital has not accepted; None if there are none."""
+    refused = [each for each in openings if not each.is_accepted]
+    if not refused:
+        return None
+    references = ", ".join(each.policy.reference for each in refused)
+    return (
+        f"{'; '.join(map(str, refused))}; exclude these pods in the podSelector, or accept that patient data can "
+        f"leave this way by adding {references} to the chart's networkPolicy.accepted"
+    )
+
+
+def isolated_condition(openings: Sequence[Opening]) -> Finding:
+    """Return a SitePolicy's condition Isolated. An accepted opening lets pods run, but does not make it true."""
+    if message := objection(openings):
+        return Finding(CONDITION, False, reasons.NETWORK_POLICY_OPEN, message)
+    if openings:
+        message = f"{'; '.join(map(str, openings))}; the hospital accepts that patient data can leave this way"
+        return Finding(CONDITION, False, reasons.NETWORK_POLICY_ACCEPTED, message)
+    message = "no NetworkPolicy of this namespace opens trainers or inspections; other kinds of rules are not checked"
+    return Finding(CONDITION, True, reasons.NO_OPEN_POLICY, message)
+
+
+def _selects(selector: Object, pod: DataPod) -> bool:
+    labels = selector.get("matchLabels") or {}
+    equalities = [{"key": key, "operator": "In", "values": [value]} for key, value in labels.items()]
+    return all(_may_hold(each, pod) for each in (*equalities, *(selector.get("matchExpressions") or ())))
+
+
+def _may_hold(requirement: Object, pod: DataPod) -> bool:
+    key = requirement["key"]
+    varies = key in _VARYING_NAMES or key.startswith(_VARYING_PREFIXES)
+    if pod.is_planned and varies and key not in pod.labels:
+        return True
+    match requirement["operator"]:
+        case "In":
+            return pod.labels.get(key) in requirement["values"]
+        case "NotIn":
+            return pod.labels.get(key) not in requirement["values"]
+        case "Exists":
+            return key in pod.labels
+        case "DoesNotExist":
+            return key not in pod.labels
+        case _:
+            return True
