@@ -44,6 +44,8 @@ nav:
           - Join a federation: how-to/hospital-admin.md
           - One server without Kubernetes: how-to/one-server.md
           - GPUs: how-to/gpus.md
+          - Keep trainers isolated: how-to/network-policies.md
+          - Argo CD and Flux: how-to/gitops.md
           - Operate a site: how-to/operate-a-site.md
           - Use a model at the hospital: how-to/models.md
       - Data-protection officers:
