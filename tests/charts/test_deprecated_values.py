@@ -48,6 +48,7 @@ def custom_metadata(manifest):
         "prometheus.io",
         "sidecar.istio.io",
         "linkerd.io",
+        "argocd.argoproj.io",
     )
     return {name: value for name, value in metadata.items() if not name.startswith(standard)}
 
