@@ -75,6 +75,7 @@ class Capability(Enum):
     STUDY_RECIPIENTS = Requirement((0, 5), Provider.BOTH, "recipients in its study", "study.recipients")
     STUDY_LEGAL_BASIS = Requirement((0, 5), Provider.BOTH, "a legal basis in its study", "study.legalBasis")
     STUDY_RETENTION = Requirement((0, 5), Provider.BOTH, "a retention in its study", "study.retention")
+    FIT_WINDOWS = Requirement((0, 5), Provider.BOTH, "fitted windows", "training.fitWindows")
     PREDICTION_CHECKS = Requirement((0, 5), Provider.BOTH, "checks of predictions", "training.predictionChecks")
     CHANNEL_DROPOUT = Requirement((0, 5), Provider.BOTH, "channels that may be missing", "training.channelDropout")
     INITIAL_OUTPUTS = Requirement((0, 5), Provider.BOTH, "outputs that are kept by name", "training.initialOutputs")

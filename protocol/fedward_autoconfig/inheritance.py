@@ -83,6 +83,8 @@ def inherit(
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
     if draft.only_evaluates and draft.can_use(Capability.PREDICTION_CHECKS):
         inherit_field(draft, "training.predictionChecks", plan.training.prediction_checks)
+    if draft.can_use(Capability.FIT_WINDOWS):
+        inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
     return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))
 
 
@@ -137,7 +139,8 @@ def contradictions(plan: Plan, earlier: EarlierModel, capabilities: Capabilities
     if own["model.network.name"] == theirs["model.network.name"]:
         own |= _arguments(plan, earlier.plan)
         theirs |= _arguments(earlier.plan, plan)
-    if not only_evaluates:  # the weights are the same without it
+    if not only_evaluates:  # the weights are the same without these
+        del own["training.fitWindows"]
         own.pop("model.network.args.mirror_axis", None)
     if plan.training.initial_outputs:  # the task has its own words for a change of regions
         own.pop("data.regions", None)
@@ -246,6 +249,7 @@ def _preparation(plan: Plan) -> dict[str, Any]:
         "training.patch": training.patch,
         "training.spacing": training.spacing,
         "training.resize": bool(training.resize),
+        "training.fitWindows": bool(training.fit_windows),
         "training.pictureSize": training.picture_size,
         "training.activation": training.activation or "sigmoid",
         "training.largestComponent": training.largest_component or None,

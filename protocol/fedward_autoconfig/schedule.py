@@ -14,6 +14,7 @@ from fedward_autoconfig.transfers import ASSUMED_MBPS, affordable_rounds, choose
 from fedward_protocol.plan.model import MOBILENET_UNET
 from fedward_protocol.pretrained import MOBILENET_V3
 from fedward_protocol.tasks import SEGMENTATION
+from fedward_protocol.window_sizes import FITTED_OVERLAP, OVERLAP, fitted_size, window_count
 
 _QUICK_WORK = 4.2e12
 """Arithmetic of all sites together at quick effort, in the unit of `Topology.work`."""
@@ -37,7 +38,7 @@ _EVALUATION_SHARE = 0.1
 """The share of the training's arithmetic for the evaluations before the last."""
 _FEWEST_EVALUATIONS = 5
 """The fewest evaluations of trained models, so that there is progress to show and a model to select."""
-_SCORING_WORK = 20
+_SCORING_WORK = 20.0
 """For each output and voxel of the original grid: resampling and metrics."""
 _WORK_PER_CASE = 2e8
 """Whatever its size: single windows use a CPU poorly, and distances between surfaces take time."""
@@ -230,10 +231,16 @@ def _choose_aggregation(draft: Draft, samples: list[int], steps: list[int], roun
 
 
 def _evaluation_work(draft: Draft, pool: Pool, geometry: Geometry) -> float:
-    """Return the cost of one case: windows that overlap by half, each a third of a training crop, and its scores."""
-    along_axes = zip(geometry.shape, geometry.patch, strict=True)
-    windows = math.prod(max(1, math.ceil(length / max(1, crop / 2)) - 1) for length, crop in along_axes)
+    """Return the cost of one case: its scores, and its windows, whose voxels cost a third of those of training."""
+    is_fitted = draft.has_slice_network and draft.get("training.fitWindows")
+    overlap = FITTED_OVERLAP if is_fitted else OVERLAP
+    windows = 1.0
+    for length, crop in zip(geometry.shape, geometry.patch, strict=True):
+        size = fitted_size(length, crop) if is_fitted else crop
+        windows *= window_count(length, size, overlap) * size / crop
     if draft.get("model.network.args.mirror_axis") is not None:
         windows *= 2
     scoring = _SCORING_WORK * geometry.outputs * math.prod(pool.shape(pool.spacing))
+    # Metrics run on a CPU, so they cost a GPU as much as it could compute in that time.
+    scoring *= _RECIPES[draft.effort].work_per_second / _RECIPES["quick"].work_per_second
     return windows * geometry.crop_work / 3 + scoring + _WORK_PER_CASE

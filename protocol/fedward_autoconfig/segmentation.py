@@ -17,7 +17,7 @@ from fedward_autoconfig.regions import choose_regions, declares_labels
 from fedward_autoconfig.resolution import ceiling_warning, state_ceilings
 from fedward_autoconfig.schedule import choose_schedule
 from fedward_autoconfig.settings import Settings
-from fedward_autoconfig.slices import choose_mirrored_prediction, choose_slices, uses_slices
+from fedward_autoconfig.slices import choose_fitted_windows, choose_mirrored_prediction, choose_slices, uses_slices
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan, metric_name, needed_metrics
 from fedward_protocol.plan.deep_supervision import HEADS, TIED_HEAD, overlooked_heads
@@ -39,6 +39,7 @@ def configure_segmentation(draft: Draft, pool: Pool, memory_gib: float) -> None:
     state_ceilings(draft, pool)
     choose_mirror(draft, pool, geometry)
     choose_mirrored_prediction(draft)
+    choose_fitted_windows(draft, pool)
     choose_augmentation(draft, geometry)
     choose_schedule(draft, pool, geometry)
     choose_postprocessing(draft, pool)

@@ -152,6 +152,13 @@ def choose_mirrored_prediction(draft: Draft) -> None:
         draft.choose("model.network.args.mirror_axis", axes[0], reason)
 
 
+def choose_fitted_windows(draft: Draft, pool: Pool) -> None:
+    """Choose `training.fitWindows` for the slices of volumes. A job that only evaluates follows its model."""
+    is_suitable = draft.has_slice_network and pool.dimensions == 3 and not draft.only_evaluates
+    if is_suitable and draft.can_use(Capability.FIT_WINDOWS):
+        draft.choose("training.fitWindows", True, "scoring skips a blank margin, and computes most pixels only once")
+
+
 def _slice_axis(draft: Draft, pool: Pool) -> int | None:
     """Return the axis along which a volume is sliced: the job's, or the clearly coarsest, or else the last."""
     if pool.dimensions == 2:

@@ -10,6 +10,7 @@ from tests.unit.imaging.classification.factories import classifier_plan, publish
 from tests.unit.imaging.classification.test_networks import a_task, fine_tuning_plan, volumes_with_a_finding
 from tests.unit.imaging.devices.test_overflows import Site, classification, segmentation
 from tests.unit.imaging.devices.test_second_device import EVERY_CHANGE
+from tests.unit.imaging.segmentation.test_fitted_windows import body_in_air, slice_plan
 from tests.unit.node.trainer import program_agent as agent
 from tests.unit.node.trainer.brats_folders import a_plan
 
@@ -126,3 +127,17 @@ def test_float16_finds_its_loss_scale_also_on_a_card_that_has_bfloat16(task, dev
     assert last.scale < too_large
     assert all(each.isfinite().all() for each in last.tensors.values())
     assert any(not each.equal(first.tensors[name]) for name, each in last.tensors.items())
+
+
+def test_fitted_windows_give_what_they_give_on_a_cpu(device):
+    import torch
+
+    from fedward_imaging.segmentation.inference import segment
+    from fedward_imaging.segmentation.networks import build_network
+
+    plan = slice_plan(fitWindows=True, activation="softmax", amp=False, spacing=[1.3, 0.9, 1])
+    torch.manual_seed(0)
+    network = build_network(plan)
+    expected = segment(network, body_in_air()[None], np.eye(4), plan).mask(0)
+    found = segment(network.to(device), body_in_air()[None], np.eye(4), plan).mask(0)
+    assert models.dice(found, expected) > 0.99

@@ -10,7 +10,7 @@ from typing import Any
 from fedward_cli.folders.bundle_metadata import licence, metadata, notice
 from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.segmentation.preprocessing import OVERLAP, preprocessing
-from fedward_imaging.segmentation.specification import is_softmax, network_arguments
+from fedward_imaging.segmentation.specification import is_softmax, network_arguments, slice_plane
 from fedward_imaging.training.description import DESCRIPTION, describe
 from fedward_protocol.bundle import path_in_bundle
 from fedward_protocol.plan import LabelValue, Network, Plan
@@ -20,6 +20,8 @@ from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
 _BESIDE_THE_NETWORK = json.dumps([LARGEST_COMPONENT_VOTES, *PROFILES])
 """The tensors of a model that belong to no layer, as a list in Python's syntax."""
+_SEGMENTATION = "fedward_imaging.segmentation"
+_PROTOCOL = "fedward_protocol"
 _MODULES = {MOBILENET_UNET: "mobilenet_unet", RESNET_UNET: "resnet_unet"}
 _AS_ONE_SLICE = (
     "$lambda x: monai.data.MetaTensor(x.as_tensor().reshape((*x.shape, 1)[:4]), monai.data.to_affine_nd(3, x.affine), "
@@ -88,7 +90,7 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     network = plan.model.network or Network()
     values = plan.data.label_values or label_values
     return {
-        **_sources(network),
+        **_sources(plan, network),
         **notice(plan),
         "LICENSE": licence(plan),
         DESCRIPTION: _json(describe(plan, values).model_dump(mode="json", by_alias=True)),
@@ -98,13 +100,18 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     }
 
 
-def _sources(network: Network) -> dict[str, str]:
-    """Return the source of a network that MONAI lacks."""
-    if network.name not in _MODULES:
-        return {}
-    package = "fedward_imaging.segmentation"
-    sources = {name: resources.files(package) / name for name in (f"{_MODULES[network.name]}.py", "slice_network.py")}
-    return {name: each.read_text(encoding="utf-8").replace(f"{package}.", "") for name, each in sources.items()}
+def _sources(plan: Plan, network: Network) -> dict[str, str]:
+    """Return the source of a network and an inferer that MONAI lacks."""
+    modules = []
+    if network.name in _MODULES:
+        modules += [(_SEGMENTATION, _MODULES[network.name]), (_SEGMENTATION, "slice_network")]
+    if plan.training.fit_windows:
+        modules += [(_SEGMENTATION, "fitted_windows"), (_PROTOCOL, "window_sizes")]
+    sources = {}
+    for package, name in modules:
+        text = (resources.files(package) / f"{name}.py").read_text(encoding="utf-8")
+        sources[f"{name}.py"] = text.replace(f"{_SEGMENTATION}.", "").replace(f"{_PROTOCOL}.", "")
+    return sources
 
 
 def _loader(config: str) -> str:
@@ -119,7 +126,6 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
     crop, *scaling = ({"_target_": name, **options} for name, options in preprocessing(plan))
     is_2d = len(plan.training.patch) == 2
     cropping = [crop] if is_2d else [_TO_RAS, crop]
-    inferer = {"_target_": "SliceInferer", "spatial_dim": 2} if is_2d else {"_target_": "SlidingWindowInferer"}
     module = _MODULES.get(network.name, "monai.networks.nets")
     return {
         "bundle_root": ".",
@@ -149,13 +155,7 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
             "transform": "@preprocessing",
         },
         "dataloader": {"_target_": "DataLoader", "dataset": "@dataset", "batch_size": 1},
-        "inferer": {
-            **inferer,
-            "roi_size": list(plan.training.patch),
-            "sw_batch_size": 1,
-            "overlap": OVERLAP,
-            "mode": "gaussian",
-        },
+        "inferer": _inferer(plan),
         "postprocessing": {"_target_": "Compose", "transforms": _postprocessing(plan, label_values)},
         "evaluator": {
             "_target_": "SupervisedEvaluator",
@@ -167,6 +167,15 @@ def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] 
         },
         "run": ["$@weights", "$@evaluator.run()"],
     }
+
+
+def _inferer(plan: Plan) -> dict[str, Any]:
+    patch = list(plan.training.patch)
+    if plan.training.fit_windows:
+        arguments = {"patch": patch, "plane": slice_plane(plan), "is_softmax": is_softmax(plan)}
+        return {"_target_": "fitted_windows.FittedInferer", **arguments}
+    kind = {"_target_": "SliceInferer", "spatial_dim": 2} if len(patch) == 2 else {"_target_": "SlidingWindowInferer"}
+    return {**kind, "roi_size": patch, "sw_batch_size": 1, "overlap": OVERLAP, "mode": "gaussian"}
 
 
 def _trained(plan: Plan) -> dict[str, str]:

@@ -24,12 +24,13 @@ from fedward_imaging.components import largest_component
 from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.memory import memory_budget
 from fedward_imaging.segmentation.confidence import LEAST_PROBABILITY, SoftDice
+from fedward_imaging.segmentation.fitted_windows import Windows, fill_with_background, fit_windows
 from fedward_imaging.segmentation.networks import forward
 from fedward_imaging.segmentation.postprocessing import chosen_regions
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.preprocessing import OVERLAP
 from fedward_imaging.segmentation.resampling import cut, resample, source_box
-from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, volume_patch
+from fedward_imaging.segmentation.specification import is_softmax, output_names, slice_axis, slice_plane, volume_patch
 from fedward_imaging.training.device import free_gpu_memory, half_precision, mixed_precision
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
@@ -142,11 +143,14 @@ def segment_without_postprocessing(
     def count(box: Box) -> int:
         return (outputs + 1) * math.prod(shape_of(source(box)))  # with the sum of the windows' weights
 
-    for tile in halved_until(origin.box, lambda box: count(box) <= max(most_logits, room)):
+    windows = _windows_of(image, plan)
+    for tile in halved_until(
+        _reached_by(windows, image.shape[1:], origin), lambda box: count(box) <= max(most_logits, room)
+    ):
         fits_device = count(tile) <= max(_STITCHED_ON_GPU, room)
-        logits = _stitch_if_it_fits(network, image, source(tile), plan, device) if fits_device else None
+        logits = _stitch_if_it_fits(network, image, windows, source(tile), plan, device) if fits_device else None
         if logits is None:
-            logits = _stitch(network, image, source(tile), plan, torch.device("cpu"))
+            logits = _stitch(network, image, windows, source(tile), plan, torch.device("cpu"))
         for block in halved_until(tile, lambda box: math.prod(shape_of(box)) <= BLOCK_VOXELS):
             _decide(logits[:, *relative(source(block), source(tile))], source(block), block, origin, result)
         del logits  # before the next tile's are allocated
@@ -166,41 +170,60 @@ def slices_of(image: torch.Tensor, plan: Plan) -> torch.Tensor:
     return image.movedim(-1 if axis is None else 1 + axis, 0)
 
 
-def _windows(shape: Sequence[int], patch: Sequence[int]) -> Iterable[Box]:
-    """Return the sliding windows; along an axis that is shorter than the patch, one that is centred on it."""
+def _windows_of(image: torch.Tensor, plan: Plan) -> Windows:
+    if plan.training.fit_windows:
+        return fit_windows(image, volume_patch(plan), slice_plane(plan))
+    return Windows(whole(image.shape[1:]), volume_patch(plan), (OVERLAP,) * 3)
+
+
+def _reached_by(windows: Windows, shape: Sequence[int], origin: Origin) -> Box:
+    """Return the voxels of the scan that are interpolated from any window of a prepared image of this shape."""
+    if windows.box == whole(shape):
+        return origin.box
+    with_neighbours = tuple(slice(side.start - 1, side.stop + 1) for side in windows.box)
+    to_scan = np.asarray(np.linalg.inv(origin.to_prepared), np.float64)
+    return intersection(source_box(with_neighbours, to_scan, origin.shape), origin.box) or origin.box
+
+
+def _boxes(windows: Windows) -> Iterable[Box]:
+    """Return each sliding window; along an axis that is shorter than a window, one that is centred on it."""
     sides = []
-    for length, size in zip(shape, patch, strict=True):
-        if length <= size:
-            starts = [-((size - length) // 2)]
+    for side, size, overlap in zip(windows.box, windows.size, windows.overlap, strict=True):
+        last = side.stop - size
+        if last <= side.start:
+            starts = [side.start - (side.start - last) // 2]
         else:
-            starts = [*range(0, length - size, max(1, int(size * (1 - OVERLAP)))), length - size]
+            starts = [*range(side.start, last, max(1, int(size * (1 - overlap)))), last]
         sides.append([slice(start, start + size) for start in starts])
     return itertools.product(*sides)
 
 
 def _stitch_if_it_fits(
-    network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan, device: torch.device
+    network: torch.nn.Module, image: torch.Tensor, windows: Windows, tile: Box, plan: Plan, device: torch.device
 ) -> torch.Tensor | None:
     """Return the logits of a tile, or None if another process has taken their room on the GPU."""
     try:
-        return _stitch(network, image, tile, plan, device)
+        return _stitch(network, image, windows, tile, plan, device)
     except RuntimeError as error:
         if not is_gpu_out_of_memory(error):
             raise
     return None
 
 
-def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan, device: torch.device) -> torch.Tensor:
+def _stitch(
+    network: torch.nn.Module, image: torch.Tensor, windows: Windows, tile: Box, plan: Plan, device: torch.device
+) -> torch.Tensor:
     """Return the logits (outputs, X, Y, Z) of a tile: the weighted mean of all windows that reach into it."""
-    patch = volume_patch(plan)
-    shape = (len(output_names(plan)), *shape_of(tile))
-    weight = compute_importance_map(patch, mode="gaussian", device=device)
-    logits = torch.zeros(shape, device=device)
-    total = torch.zeros(shape[1:], device=device)
-    windows = [(each, common) for each in _windows(image.shape[1:], patch) if (common := intersection(each, tile))]
-    size = max(1, _BATCH_VOXELS // math.prod(patch))
-    for start in range(0, len(windows), size):
-        batch = windows[start : start + size]
+    sums = _empty_volume(len(output_names(plan)) + 1, shape_of(tile), slice_axis(plan), device)
+    logits = fill_with_background(sums[:-1], is_softmax=is_softmax(plan))
+    total = sums[-1].fill_(1.0)
+    if covered := intersection(windows.box, tile):
+        sums[:, *relative(covered, tile)] = 0.0
+    weight = compute_importance_map(windows.size, mode="gaussian", device=device)
+    reaching = [(each, common) for each in _boxes(windows) if (common := intersection(each, tile))]
+    size = max(1, _BATCH_VOXELS // math.prod(windows.size))
+    for start in range(0, len(reaching), size):
+        batch = reaching[start : start + size]
         found = _logits(network, torch.stack([cut(image, window) for window, _ in batch]), plan)
         for index, (window, common) in enumerate(batch):
             in_window = relative(common, window)
@@ -209,6 +232,13 @@ def _stitch(network: torch.nn.Module, image: torch.Tensor, tile: Box, plan: Plan
             total[in_tile] += weight[in_window]
         del found  # before the next batch's are allocated
     return logits.div_(total)
+
+
+def _empty_volume(channels: int, shape: Sequence[int], across: int | None, device: torch.device) -> torch.Tensor:
+    """Allocate (channels, X, Y, Z) so that each slice along an axis is contiguous, which makes adding it cheap."""
+    axis = across or 0
+    stored = torch.empty((channels, shape[axis], *shape[:axis], *shape[axis + 1 :]), device=device)
+    return stored.movedim(1, 1 + axis)
 
 
 def _logits(network: torch.nn.Module, images: torch.Tensor, plan: Plan) -> torch.Tensor:

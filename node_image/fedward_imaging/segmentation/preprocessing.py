@@ -7,9 +7,7 @@ from typing import Any, TypeAlias
 from fedward_autoconfig.footprint import target_spacing
 from fedward_protocol.plan import Normalization, Plan
 from fedward_protocol.plan.scaling import normalization_of
-
-OVERLAP = 0.5
-"""The overlap of neighbouring windows in prediction; they are blended with Gaussian weights."""
+from fedward_protocol.window_sizes import OVERLAP as OVERLAP
 
 Step: TypeAlias = tuple[str, dict[str, Any]]
 

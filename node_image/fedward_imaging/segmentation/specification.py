@@ -35,6 +35,12 @@ def has_slice_network(plan: Plan) -> bool:
     return (plan.model.network or Network()).name in SLICE_NETWORKS
 
 
+def slice_plane(plan: Plan) -> list[int]:
+    """Return the axes of the pictures that a slice network receives. Other networks have none."""
+    axes = range(len(plan.training.patch)) if has_slice_network(plan) else ()
+    return [axis for axis in axes if axis != slice_axis(plan)]
+
+
 def network_arguments(plan: Plan) -> dict[str, Any]:
     """Return the job's arguments of the network, and those that follow from its data and patch."""
     network = plan.model.network or Network()

@@ -312,6 +312,17 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    fit_windows: (
+        Annotated[
+            bool,
+            Field(
+                description="Whether scoring and prediction skip a scan's blank margin, and give a slice network "
+                "fewer and larger windows; if left out, windows of the patch's size overlap by half",
+            ),
+            AppliesTo(SEGMENTATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     prediction_checks: (
         Annotated[
             bool,

@@ -711,6 +711,10 @@ spec:
                     items:
                       type: string
                       pattern: ^[A-Za-z][A-Za-z0-9_.-]{0,31}$
+                  fitWindows:
+                    type: boolean
+                    description: 'Whether scoring and prediction skip a scan''s blank margin, and give a slice network fewer
+                      and larger windows; if left out, windows of the patch''s size overlap by half. Task: segmentation'
                   predictionChecks:
                     type: boolean
                     description: 'Whether updates and model carry statistics of the sites'' scans, with which `fedward predict`
@@ -1601,13 +1605,15 @@ spec:
             == has(oldSelf.spec.training.warmupSteps) && (!has(self.spec.training.warmupSteps) || self.spec.training.warmupSteps
             == oldSelf.spec.training.warmupSteps)) && (has(self.spec.training.largestComponent) == has(oldSelf.spec.training.largestComponent)
             && (!has(self.spec.training.largestComponent) || self.spec.training.largestComponent == oldSelf.spec.training.largestComponent))
-            && (has(self.spec.training.predictionChecks) == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks)
-            || self.spec.training.predictionChecks == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.penalties)
-            == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties) || self.spec.training.penalties
-            == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds)
-            || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count
-            == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience)
-            || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
+            && (has(self.spec.training.fitWindows) == has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows)
+            || self.spec.training.fitWindows == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks)
+            == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
+            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties)
+            && (!has(self.spec.training.penalties) || self.spec.training.penalties == oldSelf.spec.training.penalties))))
+            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
+            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
+            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
+            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
             && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
             == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
             && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline

@@ -14,7 +14,6 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.boxes import bounding_box, intersection
 from fedward_imaging.datasets.dataset import Listed
 from fedward_imaging.label_check.pictures import MOST_CASES, Section
 from fedward_imaging.label_check.ranking import Doubt, by_patient
@@ -25,17 +24,10 @@ from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_imaging.segmentation.loading import worker_count
 from fedward_imaging.segmentation.overlap import Work, overlapped
-from fedward_imaging.segmentation.preparation import Origin
-from fedward_imaging.segmentation.resampling import source_box
-from fedward_imaging.segmentation.slice_network import SIZE_MULTIPLE, SliceNetwork
-from fedward_imaging.segmentation.specification import has_slice_network, slice_axis, volume_patch
+from fedward_imaging.segmentation.slice_network import SliceNetwork
 from fedward_imaging.slice_gaps import slicing_axis
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import Plan
-
-_LONGEST_WINDOW = 512
-_BLANK = 1e-3
-"""Resampling changes a constant value of a normalised image by less."""
 
 
 def check_masks(network: torch.nn.Module, plan: Plan, cases: Iterable[Listed[Item]]) -> tuple[list[Doubt], Evidence]:
@@ -84,36 +76,10 @@ def _compare_case(
 
 
 def _predict(network: torch.nn.Module, case: dict[str, Any], plan: Plan) -> Segmentation:
-    """Segment a case. A slice network takes whole slices in one pass, which is several times cheaper than scoring."""
-    image, origin = _around_body(case["image"], case["origin"], volume_patch(plan))
-    if has_slice_network(plan):
-        patch = list(plan.training.patch)
-        for axis in set(range(len(patch))) - {slice_axis(plan)}:
-            whole = SIZE_MULTIPLE * math.ceil(image.shape[1 + axis] / SIZE_MULTIPLE)
-            patch[axis] = max(patch[axis], min(whole, _LONGEST_WINDOW))
-        plan = plan.model_copy(update={"training": plan.training.model_copy(update={"patch": tuple(patch)})})
+    """Segment a case in the cheapest way, whatever the job uses for its scores."""
+    plan = plan.model_copy(update={"training": plan.training.model_copy(update={"fit_windows": True})})
     with _without_mirroring(network):
-        return segment_without_postprocessing(network, image, origin, plan)
-
-
-def _around_body(image: torch.Tensor, origin: Origin, patch: Sequence[int]) -> tuple[torch.Tensor, Origin]:
-    """Cut off a blank margin, such as the air in a CT, as far as a whole patch is left."""
-    lowest = image.amin(dim=(1, 2, 3), keepdim=True)
-    body = bounding_box((image > lowest + _BLANK).any(dim=0).numpy())
-    if body is None:
-        return image, origin
-    box = []
-    for side, least, length in zip(body, patch, image.shape[1:], strict=True):
-        size = min(max(side.stop - side.start, least), length)
-        start = min(max((side.start + side.stop - size) // 2, 0), length - size)
-        box.append(slice(start, start + size))
-    to_scan = np.asarray(np.linalg.inv(origin.to_prepared), np.float64)
-    in_scan = intersection(source_box(tuple(box), to_scan, origin.shape), origin.box)
-    if in_scan is None or image[:, *box].shape == image.shape:
-        return image, origin
-    to_cut = origin.to_prepared.copy()
-    to_cut[:3, 3] -= [side.start for side in box]
-    return image[:, *box], replace(origin, box=in_scan, to_prepared=to_cut)
+        return segment_without_postprocessing(network, case["image"], case["origin"], plan)
 
 
 @contextmanager

@@ -193,3 +193,14 @@ def test_a_site_of_0_3_may_score_a_model_with_deep_supervision_but_not_train_it(
 def test_the_hub_refuses_an_external_site_that_trained_the_earlier_model():
     with pytest.raises(UnresolvableError, match="externalSites: the patients of north trained"):
         planned(VOLUMES, trained(VOLUMES), rounds=SCORES, evaluation={"externalSites": ["north"]})
+
+
+@pytest.mark.parametrize(("version", "fits"), [("0.4.0", None), ("0.5.0", True)])
+def test_a_model_is_scored_with_its_own_windows(version, fits):
+    earlier = trained(SLICES, versions=[version])
+
+    plan, _ = planned(SLICES, earlier, rounds=SCORES)
+    _, at_an_old_site = planned(SLICES, earlier, versions=["0.4.0"], rounds=SCORES)
+
+    assert plan.training.fit_windows is earlier.plan.training.fit_windows is fits
+    assert ("training.fitWindows" in " ".join(at_an_old_site)) == bool(fits)

@@ -1,0 +1,31 @@
+"""The sizes of the sliding windows, which prediction uses and the automatic rules count.
+
+A delivered bundle contains a copy of this file, so it imports nothing of Fedward.
+"""
+
+from __future__ import annotations
+
+import math
+
+OVERLAP = 0.5
+"""The overlap of neighbouring windows in prediction; they are blended with Gaussian weights."""
+FITTED_OVERLAP = 0.25
+"""Their overlap within a slice, with `training.fitWindows`."""
+_MULTIPLE = 16
+"""A slice network halves a picture four times."""
+_MOST_GROWTH = 1.5
+"""A slice network normalises over its whole input, so a window must stay similar to the crops of its training."""
+
+
+def window_count(length: int, size: float, overlap: float) -> int:
+    """Return how many windows of a size cover a length, if neighbours share a fraction of them."""
+    return 1 + max(0, math.ceil((length - size) / max(1, int(size * (1 - overlap)))))
+
+
+def fitted_size(length: int, patch: int) -> int:
+    """Return the smallest side with which the fewest windows cover a length.
+
+    It is at least that of the patch, because smaller windows gave clearly worse outlines.
+    """
+    sizes = range(patch, int(_MOST_GROWTH * patch) + 1, _MULTIPLE)
+    return min(sizes, key=lambda size: window_count(length, size, FITTED_OVERLAP))
