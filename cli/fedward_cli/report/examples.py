@@ -69,7 +69,7 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
     regions = [BRATS_NAMES.get(name, name) for name in arrays["regions"].tolist()]
     if truth.shape != prediction.shape or truth.shape != (len(regions), *scan.shape):
         raise ValueError(f"slices of {scan.shape}, {truth.shape} and {prediction.shape}")
-    rows, columns = _view(scan, truth.any(axis=0) | prediction.any(axis=0))
+    rows, columns = _view(scan, np.logical_or(truth, prediction))
     scan, truth, prediction = (each[..., rows, columns] for each in (scan, truth, prediction))
     images = [_png(scan, truth[:0]), _png(scan, truth), _png(scan, prediction)]
     dice = arrays.get(f"dice_{index}")
@@ -77,12 +77,12 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
     return Example(site, label, regions, images, None if dice is None or np.isnan(dice) else float(dice), legend)
 
 
-def _view(scan: NDArray[Any], outlined: NDArray[Any]) -> tuple[slice, ...]:
+def _view(scan: NDArray[Any], regions: NDArray[Any]) -> tuple[slice, ...]:
     """Return the rows and columns to show: the body and every outline, even one that lies outside the body."""
     from fedward_imaging.boxes import bounding_box, shape_of, whole
 
     body = scan > _DARKEST_TISSUE
-    box = (bounding_box(body | outlined) if body.any() else None) or whole(scan.shape)
+    box = (bounding_box(body | regions.any(axis=0)) if body.any() else None) or whole(scan.shape)
     length = max(shape_of(box))
     margin = round(_MARGIN * length)
     stride = math.ceil(length / _LARGEST)

@@ -15,6 +15,7 @@ from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, find_folder, lab
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
 from fedward_imaging.segmentation.validation import score_segmentation
+from fedward_imaging.survey.slices import grey_picture
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -61,19 +62,9 @@ def _example(network: torch.nn.Module, folder: Folder, case: Case, plan: Plan) -
     regions = parts.T[:, truth[..., level]]
     prediction = np.stack([found.mask(index)[..., level].copy() for index in range(len(regions))])
     return {
-        "image": _to_unit(scan.image[shown, :, :, level]),
+        "image": np.asarray(grey_picture(scan.image[shown, :, :, level]), np.float32) / 255,
         "truth": regions == INSIDE,
         "prediction": prediction & (regions != UNKNOWN),
         "spacing": spacing[:2],
         "dice": np.array(score_segmentation(found, truth, parts, spacing.tolist(), plan).get("dice", np.nan)),
     }
-
-
-def _to_unit(values: NDArray[np.float32]) -> NDArray[np.float32]:
-    """Stretch to 0…1 between the 1st and 99th percentile of the non-zero voxels; zeros stay black."""
-    inside = values[values != 0]
-    if inside.size == 0:
-        return np.zeros(values.shape, np.float32)
-    low, high = np.percentile(inside, (1, 99))
-    stretched = np.clip((values - low) / max(float(high - low), 1e-6), 0, 1)
-    return np.where(values != 0, stretched, 0).astype(np.float32)
