@@ -1,5 +1,5 @@
 # Four hospitals of very different size train one brain-tumour segmentation model together.
-# The data are made up by `fedward phantom`; see docs/how-to/researcher.md for real ones.
+# The data are made up by `fedward phantom`; see docs/how-to/data.md for real ones.
 #
 #   fedward phantom data/phantom
 #   fedward run examples/brain-tumour.yaml
