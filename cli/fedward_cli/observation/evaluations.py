@@ -107,13 +107,14 @@ def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
 
 
 def _lacking(metrics: Mapping[str, Collection[str]], regions: Sequence[str], what: str) -> str:
-    """Name the sites that lack a metric of other sites, if any. Regions do not count: a site need not have each."""
-    everywhere = {metric for own in metrics.values() for metric in own if not split_name(metric, regions)[1]}
+    """Name the sites that lack a metric of other sites. Regions alone are no cause: a site need not have each."""
+    everywhere = {metric for own in metrics.values() for metric in own}
     missing = {site: absent for site, own in metrics.items() if (absent := everywhere.difference(own))}
-    if not missing:
-        return ""
     names = sorted({metric for absent in missing.values() for metric in absent})
-    return f"{_listed(list(missing))}, which released no {what} of {_listed(names)}"
+    if all(split_name(name, regions)[1] for name in names):
+        return ""
+    are_alike = all(len(absent) == len(names) for absent in missing.values())
+    return f"{_listed(list(missing))}, which released no {what} of {'' if are_alike else 'some of '}{_listed(names)}"
 
 
 def _unpooled(split: Split, sites: Mapping[str, SiteEvaluation]) -> Iterator[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from functools import partial
 from typing import Any
 
 from fedward_cli.records.confusion import POOLED, SENSITIVITY, SPECIFICITY
@@ -39,6 +40,10 @@ class SiteEvaluation:
     summaries: Summaries = field(default_factory=Summaries)
     states_cases: bool = False
 
+    def has_mean(self, name: str) -> bool:
+        """Return whether the site released this metric for at least one case."""
+        return name in self.metrics and self.metrics[name].count > 0
+
 
 class Pool:
     """The evaluations of one split, by site. `regions` and `classification` are those of a built-in task."""
@@ -71,7 +76,7 @@ class Pool:
         """Return how much each class's AUC, and each mean, differs between the sites."""
         found = {(AUC, self._label(name)): heterogeneity.of_aucs(each) for name, each in self._classes.items()}
         for name in sorted(self._reported - {AUC, ACCURACY} if self._decision_rule else self._reported):
-            parts = [part for part in self._sites.values() if name in part.metrics and part.metrics[name].count]
+            parts = [part for part in self._sites.values() if part.has_mean(name)]
             moments = [part.summaries.moments.get(name, Moments()) for part in parts]
             if all(map(_is_usable, moments)):
                 found.setdefault(split_name(name, self._regions), heterogeneity.of_means(moments))
@@ -160,11 +165,13 @@ class Pool:
 
     def _mean(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)
-        parts = [part for part in parts if name in part.metrics and part.metrics[name].count]
+        lacking = () if site else tuple(each for each, part in self._sites.items() if not part.has_mean(name))
+        scored = partial(self._score, site, label=label, mean_without=lacking)
+        parts = [part for part in parts if part.has_mean(name)]
         moments = [part.summaries.moments.get(name, Moments()) for part in parts]
         if all(_is_usable(each) for each in moments):
             total = sum(moments, Moments())
-            return self._score(site, metric, label, **_estimated(total, _limits(metric, total)))
+            return scored(metric, **_estimated(total, _limits(metric, total)))
         means = [part.metrics[name] for part in parts]
         value = mean_of_sites(means)
         is_counted = all(part.states_cases or part.metrics[name].count > 1 for part in parts)
@@ -173,8 +180,8 @@ class Pool:
         if is_built_in and any(part.summaries.moments and name not in part.summaries.moments for part in parts):
             cases = None  # minCases has padded that site's count
         if len(parts) == 1:
-            return self._score(site, metric, label, value=value, cases=cases)
-        return self._score(site, name_of_mean(metric), label, statistic="mean of sites", value=value, cases=cases)
+            return scored(metric, value=value, cases=cases)
+        return scored(name_of_mean(metric), statistic="mean of sites", value=value, cases=cases)
 
     def _gain(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)

@@ -40,6 +40,8 @@ class Score(Record):
     """The sites added noise, also to `patients`. The interval includes it."""
     error_bound: Amount | None = None
     """How far at most a share is from the exact count, if the sites have not counted at its threshold."""
+    mean_without: tuple[str, ...] = ()
+    """The sites that a mean of all sites lacks, because they evaluated the split and did not release this score."""
 
 
 class SubgroupScore(Score):

@@ -58,6 +58,11 @@ class SplitScores:
         return [score for metric in self.metrics if (score := self.get("", metric))]
 
     @property
+    def of_labels(self) -> list[Score]:
+        """The scores of single regions or classes over all sites."""
+        return [score for (site, _, label), score in self._scores.items() if label and not site]
+
+    @property
     def headline(self) -> Score | None:
         """The one score to quote; None if the job names no metric and none is a known measure of quality."""
         return self.get("", *self.main) if self._is_chosen or is_quality(self.main[0]) else None
@@ -203,7 +208,8 @@ def scoreboard(result: Result) -> list[SplitScores]:
 
 
 def cautions(board: list[SplitScores]) -> Iterator[str]:
-    """Yield what a reader must know to quote the figures of a classifier."""
+    """Yield what a reader must know to quote the figures."""
+    yield from _incomplete_means([score for split in board for score in split.of_labels])
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
         yield (
@@ -224,6 +230,19 @@ def cautions(board: list[SplitScores]) -> Iterator[str]:
             f"Figures with {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from groups of scores, because "
             "the sites have not counted at the threshold. Their intervals leave out this error; tables/scores.csv has "
             "the bound of each."
+        )
+
+
+def _incomplete_means(scores: list[Score]) -> Iterator[str]:
+    if any(score.mean_without for score in scores):
+        yield (
+            'A figure "without" a site has none of its patients. Either no case there has that label, or the '
+            "site's policy withholds the score (minCases, maxMetrics)."
+        )
+    if any(score.statistic == "mean of sites" for score in scores):
+        yield (
+            'In a "mean of sites", a small site counts as much as a large one, because a site did not release its '
+            "number of patients with that label. It can differ from the mean of all patients."
         )
 
 

@@ -16,7 +16,8 @@ def write_tables(out: Path, result: Result, records: Sequence[RoundRecord]) -> N
     """Write `scores.csv`, `sites.csv`, `rounds.csv`, and for a classifier `roc.csv` and `calibration.csv`."""
     folder = out / TABLES
     folder.mkdir(exist_ok=True)
-    write_csv(folder / "scores.csv", Score.model_fields, (each.model_dump().values() for each in scores_of(result)))
+    scores = (each.model_dump() | {"mean_without": " ".join(each.mean_without)} for each in scores_of(result))
+    write_csv(folder / "scores.csv", Score.model_fields, (each.values() for each in scores))
     fields = [name for name in SiteResult.model_fields if name != "metrics"]
     write_csv(folder / "sites.csv", fields, (_site(site, fields) for site in result.sites))
     write_csv(folder / "rounds.csv", ("round", "split", "site", "metric", "value"), _rounds(records))
@@ -49,6 +50,7 @@ def write_csv(path: Path, header: Iterable[str], rows: Iterable[Iterable[object]
 def _write_subgroups(path: Path, result: Result) -> None:
     fields = list(dict.fromkeys(["column", "subgroup", *SubgroupScore.model_fields]))
     fields.remove("site")
+    fields.remove("mean_without")
     rows = [each.model_dump() | {"sites": " ".join(each.sites)} for each in result.subgroups]
     if rows:
         write_csv(path, fields, ([row[name] for name in fields] for row in rows))

@@ -69,9 +69,20 @@ def figure(score: Score | None) -> str:
     if score is None:
         return UNKNOWN
     value = f"{APPROXIMATELY if score.error_bound else ''}{number(score.value, score)}"
-    if score.low is None or score.high is None:
+    if score.low is not None and score.high is not None:
+        value += f" ({number(score.low, score)} to {number(score.high, score)})"
+    if not score.label:
         return value
-    return f"{value} ({number(score.low, score)} to {number(score.high, score)})"
+    # The tables of labels have no column for the basis.
+    weighting = ", mean of sites" if score.statistic == "mean of sites" else ""
+    return value + weighting + _without(score)
+
+
+def _without(score: Score) -> str:
+    sites = score.mean_without
+    if len(sites) > 2:
+        return f", without {len(sites)} sites"
+    return f", without {' and '.join(sites)}" if sites else ""
 
 
 def bound(error: float) -> str:
@@ -109,7 +120,8 @@ def basis(score: Score) -> str:
     """Return how a score of all sites was formed, and how exact it is."""
     if score.error_bound == UNBOUNDED:
         return f"{_formation(score)}; off by an unknown amount"
-    return _formation(score) + (f"; off by at most {bound(score.error_bound)}" if score.error_bound else "")
+    error = f"; off by at most {bound(score.error_bound)}" if score.error_bound else ""
+    return _formation(score) + _without(score) + error
 
 
 def _formation(score: Score) -> str:

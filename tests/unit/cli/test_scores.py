@@ -172,13 +172,27 @@ def test_sites_that_a_figure_leaves_out_are_named(tmp_path):
         assert "leaves out east: no result arrived" in text
 
 
-def test_a_site_that_lacks_a_metric_is_named_unless_that_is_of_a_region(tmp_path):
+def test_a_site_that_lacks_a_metric_is_named_with_all_that_it_lacks(tmp_path):
     north = per_case(dice=[0.7, 0.8, 0.9], hd95=[1, 2, 3], dice_et=[0.6, 0.7, 0.8])
     reports = {"north": north, "south": per_case(dice=[0, 0.1, 0.2])}
     ended(tmp_path, reports, reports)
     for text in texts(tmp_path):
         for split in ("test", "validation"):
-            assert f"some means ({split}) leave out south, which released no finite value of hd95" in text
+            assert f"some means ({split}) leave out south, which released no finite value of dice_et, hd95" in text
+
+
+def test_a_regions_figure_says_if_it_is_not_the_mean_of_all_patients(tmp_path):
+    north = per_case(dice=[0.7, 0.8, 0.9], dice_wt=[0.7, 0.7, 0.7], dice_tc=[0.6, 0.7, 0.8])
+    # As minCases leaves it: one region has a padded count and no sums, and the other is withheld.
+    south = per_case(dice=[0.2] * 9)
+    south["metrics"]["dice_tc"] = pb.MeanMetric(sum=0.9, count=9)
+    result = ended(tmp_path, {"north": north, "south": south}, model={"network": {"name": "UNet"}})
+    for text in texts(tmp_path):
+        assert "0.700, without south" in text
+        assert "0.400, mean of sites" in text
+    rows = [row for row in read_csv(tmp_path / "tables/scores.csv") if row["mean_without"]]
+    assert [(row["site"], row["label"], row["mean_without"]) for row in rows] == [("", "wt", "south")]
+    assert not any("leave out" in each.detail for each in result.problems)
 
 
 def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tmp_path):
