@@ -78,6 +78,8 @@ class NoticeCode(StrEnum):
     """Cases are listed or stored more than once, and count once."""
     CASES_LEFT_OUT = "CasesLeftOut"
     """Cases are in neither the training nor the validation list."""
+    SET_ASIDE_UNKNOWN = "SetAsideUnknown"
+    """dataset.json sets aside cases that are not in the folder."""
     CASE_COUNT_DIFFERS = "CaseCountDiffers"
     """dataset.json states another number of cases than were found."""
     NO_VALIDATION_CASES = "NoValidationCases"

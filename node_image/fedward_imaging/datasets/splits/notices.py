@@ -8,6 +8,7 @@ from typing import Any
 
 from fedward_imaging.datasets.cases import VALIDATION, Checked, Folder, Notice, notice_about
 from fedward_imaging.datasets.splits.patients import is_about_folders, patient_notices
+from fedward_imaging.datasets.splits.set_aside import set_aside_notices
 from fedward_imaging.datasets.splits.split import split_cases
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.plan import Data
@@ -60,6 +61,7 @@ def notices_of(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> l
     )
     notices += _stray_notices(usable)
     notices += _copy_notices(checked)
+    notices += set_aside_notices(folder)
     distinct = [each.case for each in checked if each.copy_of is None and not folder.is_unclassified(each.case)]
     if not any(map(is_about_folders, notices)):
         notices += patient_notices(distinct, data.patient_pattern)

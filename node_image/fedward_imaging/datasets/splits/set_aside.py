@@ -2,20 +2,26 @@
 
 from __future__ import annotations
 
-from fedward_imaging.datasets.cases import Folder
-from fedward_imaging.datasets.description import invalid, read_description
+from fedward_imaging.datasets.cases import Folder, Notice
+from fedward_imaging.datasets.description import read_description
+from fedward_protocol.datasets.notices import NoticeCode
 
 
 def set_aside(folder: Folder) -> frozenset[str]:
-    """Return the names of these cases.
+    """Return the names of those cases that the folder still has."""
+    return frozenset(_listed(folder)).intersection(case.name for case in folder.cases)
 
-    Raises:
-        RefusedError: an entry names no case. The message may reach the hub, so it gives only the entry's position.
-    """
-    listed = read_description(folder.description).set_aside if folder.description else ()
-    names = {case.name for case in folder.cases}
-    for position, name in enumerate(listed, start=1):
-        if name not in names:
-            remedy = "spell it as the column case of cases.csv does, or remove it"
-            raise invalid(f'has a list "setAside" whose entry {position} names no case; {remedy}')
-    return frozenset(listed)
+
+def set_aside_notices(folder: Folder) -> list[Notice]:
+    """Warn about entries that name no case. It gives only their positions, because the patient may have withdrawn."""
+    found = set_aside(folder)
+    positions = [str(position) for position, name in enumerate(_listed(folder), start=1) if name not in found]
+    if not positions:
+        return []
+    message = f'entries of "setAside" in dataset.json name no case, and have no effect: number {", ".join(positions)}'
+    remedy = "Remove the entry of a deleted case. Spell any other as the column case of cases.csv does."
+    return [Notice(NoticeCode.SET_ASIDE_UNKNOWN, len(positions), message, remedy)]
+
+
+def _listed(folder: Folder) -> tuple[str, ...]:
+    return read_description(folder.description).set_aside if folder.description else ()
