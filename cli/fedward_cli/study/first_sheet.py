@@ -105,7 +105,11 @@ def _worst_case(account: Account) -> Iterator[str]:
     if account.sends_updates or account.sends_scores:
         yield "This takes a deliberate attempt."
         yield "To put a name to it, they need other knowledge, such as that patient's scan."
-    if losses and account.share == "statistics":
+    if account.sends_scores and account.held_out is None:
+        yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
+        yield "therefore reveal the diagnosis of a patient who withdrew in between."
+        yield "Your policy can refuse such jobs (maxEpsilon)."
+    if account.share == "statistics":
         yield "The statistics have no noise, and their changes can show a diagnosis."
     yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
 

@@ -12,6 +12,7 @@ from tests.unit.operator.site.test_terms import offering
 from fedward_cli.cluster.gateway import Spent
 from fedward_cli.study.pages import as_html
 from fedward_cli.study.review import review
+from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.plan import Study
 
 
@@ -43,6 +44,14 @@ def test_the_worst_case_follows_from_what_protects_the_job(plan, dangers):
 def test_the_worst_case_of_a_private_job_admits_exact_statistics(share):
     _, (_, worst), _ = review(subject(private(1), offering(share=share))).opening
     assert ("statistics have no noise" in worst) == (share == "statistics")
+
+
+@pytest.mark.parametrize(("plan", "is_exact"), [(head({"targetEpsilon": 1}), True), (private(1), False)])
+def test_the_sheet_admits_exact_counts_of_classes_for_the_jobs_that_the_strictest_policy_rejects(plan, is_exact):
+    strictest = policy(privacy={"evaluation": {"maxEpsilon": 1}, "patientBudget": {"epsilon": 1, "delta": 1e-4}})
+    _, (_, worst), _ = review(subject(plan)).opening
+    refusals = [each.reason for each in violates_privacy(plan, strictest.privacy)]
+    assert ("Comparing two jobs" in worst) == ("ScoreNoiseRequired" in refusals) == is_exact
 
 
 def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
