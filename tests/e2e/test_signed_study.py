@@ -18,6 +18,9 @@ from fedward_protocol.tensors import read_tensors
 
 pytestmark = pytest.mark.e2e
 
+PHANTOM_PATIENT = "BraTS-GLI-"
+"""The name of each patient of the data set brats begins like this."""
+
 
 @pytest.fixture
 def data(federation):
@@ -109,10 +112,7 @@ def end_study_at_north(federation, name):
     ask = ("audit", "patient", f"patient-{max(training_patients(20))}", "-n", "north", "--only=brats")
     assert f"held: the trainer's volume and log of {RESEARCH}/{name}" in federation.fedward(hospital, *ask)
 
-    federation.fedward(hospital, "decline", name, "-n", "north")
-    left = ("get", "pvc,jobs,pods", "-n", "north", "-l", f"{naming.LABEL_SITE_JOB}={site_job}", "-o", "name")
-    wait_until("the trainer's objects are deleted", lambda: hospital.kubectl(*left).split(), is_it=lambda it: not it)
-    wait_until("its volume is deleted", lambda: not trainer.exists())
+    decline_at_north(federation, name, trainer)
     assert files_naming(gateway, ANY_PATIENT) + files_naming(log, ANY_PATIENT) == []
 
     assert "erased: fingerprints" in federation.fedward(hospital, *ask, "--erase")
@@ -123,6 +123,43 @@ def end_study_at_north(federation, name):
         return {each["cause"] for each in erasures if each["job"] == f"{RESEARCH}/{name}"}
 
     wait_until("the erasures are recorded", causes, is_it=lambda found: found == {"opt-out", "decline", "request"})
+
+
+@pytest.fixture
+def segmentation(federation):
+    """The name of a built-in job at north that does not complete, since that too would delete its prepared scans."""
+    federation.apply("declined", ["north"], rounds={"count": 200, "quorum": 1, "minSites": 1})
+    yield "declined"
+    federation.hub.kubectl("delete", "fjob", "declined", "-n", RESEARCH)
+
+
+def test_declining_a_running_job_leaves_no_prepared_scan_and_no_name(federation, segmentation):
+    hospital, site_job = federation.hospital, naming.site_job(segmentation, RESEARCH)
+    status = federation.wait_for_round(segmentation, 1)
+    assert not ended(status), status
+    trainer = volume(hospital, "north", naming.state(site_job))
+    wait_until("a validation names its patients", lambda: files_naming(trainer / "scores", PHANTOM_PATIENT))
+    assert list(trainer.glob("cases/*.case")), "the prepared scans are on the volume"
+    others = [volume(hospital, "north", claim) for claim in ("fedward-gateway-state", "fedward-gateway-audit")]
+    others.append(volume(federation.hub, RESEARCH, f"{segmentation}-aggregator"))
+
+    decline_at_north(federation, segmentation, trainer)
+
+    for folder in others:
+        assert [*folder.rglob("*.case"), *files_naming(folder, PHANTOM_PATIENT)] == []
+    for component in ("gateway", "site-operator"):
+        (pod,) = pods(hospital, "north", component)
+        assert PHANTOM_PATIENT not in hospital.kubectl("logs", pod["metadata"]["name"], "-n", "north")
+    assert PHANTOM_PATIENT not in hospital.kubectl("get", "sjob,spol,events", "-n", "north", "-o", "json")
+
+
+def decline_at_north(federation, name, trainer):
+    """Decline a job, and wait until its pods are gone, and also `trainer`, the folder of its volume."""
+    hospital, site_job = federation.hospital, naming.site_job(name, RESEARCH)
+    federation.fedward(hospital, "decline", name, "-n", "north")
+    left = ("get", "pvc,jobs,pods", "-n", "north", "-l", f"{naming.LABEL_SITE_JOB}={site_job}", "-o", "name")
+    wait_until("the trainer's objects are deleted", lambda: hospital.kubectl(*left).split(), is_it=lambda it: not it)
+    wait_until("its volume is deleted", lambda: not trainer.exists())
 
 
 def is_running(pod):

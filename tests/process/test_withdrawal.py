@@ -1,15 +1,13 @@
 """A real classifier: one patient opts out before a run is continued, and another is erased afterwards."""
 
-import re
 import shutil
-from fnmatch import fnmatch
-from pathlib import Path
 
 import numpy as np
 import pytest
 import yaml
 from PIL import Image
 from tests.process.in_process import fedward
+from tests.process.stored_files import undocumented_in_run
 from tests.process.test_signed_study import files_naming
 from tests.unit.imaging.classification.factories import published_backbone
 
@@ -28,7 +26,6 @@ PATIENTS = {f"Patient{number:02}" for number in range(40)}
 VALIDATION = sorted(validation_patients(PATIENTS, PATIENTS, 0.3, 0))
 LEAVING, ERASED, STAYING, *_ = VALIDATION
 WITH_LYMPHOMA = {VALIDATION[-1], min(PATIENTS.difference(VALIDATION))}
-MANUAL = Path(__file__).parents[2] / "docs/how-to/retention.md"
 
 
 def write_study(root):
@@ -145,13 +142,4 @@ def test_one_command_lists_and_erases_a_patient_and_keeps_the_others(run, tmp_pa
 
 
 def test_the_manual_lists_every_file_that_a_job_leaves_and_those_that_name_patients(run):
-    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in MANUAL.read_text().splitlines()]
-    roots = {"trainer": run.trainer("north"), "gateway": run.gateway("north"), "aggregator": run.aggregator}
-    roots["audit log"] = run.audit("north")
-    for place, root in roots.items():
-        listed = {pattern: row[2] for row in rows if row[:1] == [place] for pattern in re.findall("`(.+?)`", row[1])}
-        named = files_naming(root, "Patient")
-        for path in filter(Path.is_file, root.rglob("*")):
-            contents = [text for pattern, text in listed.items() if fnmatch(str(path.relative_to(root)), pattern)]
-            assert contents, f"{MANUAL.name} lacks {path}"
-            assert "**names**" in contents[0] or path not in named, path
+    assert undocumented_in_run(run, "north", "Patient") == []

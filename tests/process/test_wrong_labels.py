@@ -11,7 +11,10 @@ import pytest
 from PIL import Image
 from tests.e2e import lesion_pictures
 from tests.process.in_process import fedward
+from tests.process.stored_files import undocumented_in_run
+from tests.process.test_signed_study import files_naming
 
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import load_job
 from fedward_cli.jobs.yaml_text import dump_all
 from fedward_cli.records import read_result
@@ -35,7 +38,7 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     lesion_pictures.write_dataset(sites["south"], 200, 8, is_mirrored=True)
     shutil.copy(sites["north"] / "labelsTr/case103.png", sites["north"] / "labelsTr/case100.png")
     description = sites["north"] / "dataset.json"
-    description.write_text(json.dumps(json.loads(description.read_text()) | {"setAside": ["case101"]}))
+    description.write_text(json.dumps(json.loads(description.read_text()) | {"setAside": ["case101", "deleted"]}))
     documents = load_job(None, SETTINGS, sites).documents
     documents[-1]["spec"]["keepCaseScores"] = True
     (tmp_path / "job.yaml").write_text(dump_all(documents))
@@ -58,3 +61,14 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     page = (out / "run/trainers/north/labels.html").read_text()
     assert re.findall(r"<h2>\d+\. (\w+)", page) == [row["case"] for row in rows[:24]]
     assert max(Image.open(io.BytesIO(base64.b64decode(re.search('base64,([^"]+)', page)[1]))).size) == 512
+    check_retention(Folder(out), next(row["case"] for row in rows if row["split"] == "validation"))
+
+
+def check_retention(run, patient):
+    """The manual lists what a segmentation stores, and a patient can be erased from it. South keeps its scores."""
+    for site in ("north", "south"):
+        assert undocumented_in_run(run, site, r"\bcase[12]\d\d") == []
+    assert files_naming(run.out, patient)
+    fedward("audit", "patient", patient, f"--from={run.out}", "--erase")
+    assert files_naming(run.out, patient) == []
+    assert not (run.out / "examples/north.npz").exists()

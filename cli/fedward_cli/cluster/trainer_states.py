@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from fedward_cli.cluster.approvals import SITE_JOBS
@@ -26,12 +26,15 @@ class TrainerState:
     site_job: str
     job: str
     job_uid: str
+    dataset: str
     has_ended: bool
 
     def delete(self, namespace: str | None) -> None:
         """Delete the claim and the trainers' Jobs, and wait until they are gone."""
         selector = f"{naming.LABEL_SITE_JOB}={self.site_job}"
-        kubectl(["delete", _KINDS, "-l", selector, f"--timeout={_DELETED_WITHIN}", *within(namespace)])
+        # In the foreground, a Job goes only after its pods, whose logs name cases.
+        waiting = ("--cascade=foreground", f"--timeout={_DELETED_WITHIN}")
+        kubectl(["delete", _KINDS, "-l", selector, *waiting, *within(namespace)])
 
 
 def after_decline(site_job: Object) -> str:
@@ -45,8 +48,8 @@ def after_decline(site_job: Object) -> str:
     )
 
 
-def trainer_states(namespace: str | None, job_uids: Container[str]) -> Iterator[TrainerState]:
-    """Yield the states that are left of some jobs."""
+def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
+    """Yield the states that are left at a site."""
     objects = listed(kubectl, _KINDS, "-l", naming.LABEL_SITE_JOB, *within(namespace))
     owners = {each["metadata"]["labels"][naming.LABEL_SITE_JOB] for each in objects}
     for found in listed(kubectl, SITE_JOBS, *within(namespace)):
@@ -54,8 +57,10 @@ def trainer_states(namespace: str | None, job_uids: Container[str]) -> Iterator[
         recorded = (found.get("status") or {}).get("conditions") or ()
         is_refused = _verdict(found) in (reasons.DECLINED, reasons.TERMS_ENDED)
         has_ended = conditions.find_outcome(recorded) is not None or is_refused
-        if name in owners and job["uid"] in job_uids:
-            yield TrainerState(name, f"{job['namespace']}/{job['name']}", job["uid"], has_ended)
+        if name in owners:
+            yield TrainerState(
+                name, f"{job['namespace']}/{job['name']}", job["uid"], found["spec"]["dataset"], has_ended
+            )
 
 
 def _verdict(site_job: Object) -> str | None:

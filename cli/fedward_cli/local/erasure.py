@@ -52,6 +52,11 @@ class SiteFiles:
         present = {(self._plan.digest().hex(), name) for name in LABEL_FILES}
         return [copy for copy in self._beyond_the_trainer(selection) if copy.path.parts[-2:] not in present]
 
+    def of_own_program(self) -> Path | None:
+        """Return the folder in which a researcher's program may have stored anything, if there is one."""
+        state = self._folder.trainer(self._site) / "program"
+        return state if state.exists() and not self._plan.model.is_built_in else None
+
     def erase(self, copies: Sequence[Copy], cause: Cause) -> None:
         """Record the erasure in the site's audit log, and carry it out.
 

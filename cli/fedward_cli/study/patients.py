@@ -11,7 +11,7 @@ from typing import Any
 from fedward_cli.cluster import gateway
 from fedward_cli.cluster.approvals import user_name
 from fedward_cli.cluster.kubectl import ClusterError, kubectl
-from fedward_cli.cluster.trainer_states import trainer_states
+from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
 from fedward_cli.local.cohorts import key_file
@@ -22,7 +22,7 @@ from fedward_protocol.datasets.erasure import Cause
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.reasons import RefusedError
 
-_CAVEAT = "Jobs without a cohort are not listed, and the name must be spelt exactly as in the data set."
+_CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may have used the patient too."
 _AFTER_ERASURE = (
     "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
     f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
@@ -82,39 +82,64 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     uses = answer.add_uses(gateway.ask(namespace, "patient", pseudonym(key, name)), key)
 
     def ask_for_copies(*options: str) -> Any:
-        datasets = [f"--dataset={each}" for each in only]
-        return gateway.ask(namespace, "copies", pseudonym(key, name), *datasets, *options, given=f"{key.hex()}\n")
+        chosen = [f"--dataset={each}" for each in only]
+        return gateway.ask(namespace, "copies", pseudonym(key, name), *chosen, *options, given=f"{key.hex()}\n")
 
     try:
         found = ask_for_copies()
-        # These include jobs that could not use the patient's scans: their logs name the cases.
-        states = list(trainer_states(namespace, found["jobs"]))
+        all_states = list(trainer_states(namespace))
     except ClusterError as error:
         if erase:
             raise
         answer.obstacles.append(f"the copies are not listed: {error}")
         return answer
-    _check_choice(set(found["jobs"].values()), only, "data set", erase=erase)
+    without_cohort = [state for state in all_states if state.job_uid not in found["cohorts"]]
+    datasets = set(found["jobs"].values()) | {state.dataset for state in without_cohort if state.dataset in only}
+    _check_choice(datasets, only, "data set", erase=erase)
+    # Nothing records whom a job without a cohort has read, so it counts as having read its whole data set.
+    suspected = [state for state in without_cohort if state.dataset in datasets]
+    # The gateway also lists the jobs that could not use the patient's scans: their logs name the cases.
+    states = [state for state in all_states if state.job_uid in found["jobs"] or state in suspected]
     ended = [state for state in states if state.has_ended]
     if erase:
         user = user_name(kubectl)
         for state in ended:
             state.delete(namespace)
-        found = ask_for_copies("--erase", f"--by={user}", *(f"--volume={state.job_uid}" for state in ended))
+        deleted = [f"--volume={state.job_uid}" for state in ended]
+        deleted += [f"--job={state.dataset}/{state.job}/{state.job_uid}" for state in ended]
+        found = ask_for_copies("--erase", f"--by={user}", *deleted)
     answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
     volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in ended)
     answer.add_copies(volumes, are_erased=erase)
     departed = {use.record.job.uid for use in uses if use.has_left}
-    for state in states:
-        if not state.has_ended and state.job_uid not in departed:
-            answer.obstacles.append(
-                f"{state.job} has not ended, and its trainer still has the patient. List them in {OPT_OUT_FILE} and "
-                f"wait for its next round, or run `fedward decline {state.job}`"
-            )
-        elif not state.has_ended:
-            answer.obstacles.append(f"the trainer's log of {state.job} may name a case; erase again when it has ended")
+    answer.obstacles += [
+        _still_running(state, has_cohort=state not in suspected, has_left=state.job_uid in departed)
+        for state in states
+        if not state.has_ended
+    ]
+    if not only:
+        answer.obstacles += [_undecided(state) for state in without_cohort if state not in suspected]
     answer.obstacles += [f"gateway/models/{each} has a damaged receipt; delete it" for each in found["unreadable"]]
     return answer
+
+
+def _still_running(state: TrainerState, *, has_cohort: bool, has_left: bool) -> str:
+    decline = f"run `fedward decline {state.job}`"
+    if not has_cohort:
+        return f"{state.job} has not ended and has no cohort, so it may ignore {OPT_OUT_FILE}; to stop it, {decline}"
+    if has_left:
+        return f"the trainer's log of {state.job} may name a case; erase again when it has ended"
+    return (
+        f"{state.job} has not ended, and its trainer still has the patient. List them in {OPT_OUT_FILE} and "
+        f"wait for its next round, or {decline}"
+    )
+
+
+def _undecided(state: TrainerState) -> str:
+    return (
+        f"{state.job} has no cohort, so its trainer may hold any patient of the data set {state.dataset}; "
+        "add --only NAME for each data set that has this patient"
+    )
 
 
 def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[str] = ()) -> Answer:
@@ -145,6 +170,9 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
                 raise InputError(f"{site}: {detail}") from refused
             places = ((copy.path.relative_to(folder.out), copy.content) for copy in copies)
             answer.add_copies(_by_folder(places), are_erased=erase)
+            may_have_read = held[site] or uses[site]["uses"] or not uses[site]["keys"]
+            if may_have_read and (unsearched := files.of_own_program()):
+                answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
     return answer
 
 

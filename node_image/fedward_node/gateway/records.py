@@ -12,10 +12,11 @@ from typing import Any
 
 from fedward_node.gateway.accounting import DEFAULT_DELTA
 from fedward_node.gateway.cohorts import CohortStore
-from fedward_node.gateway.erasure import Holdings, PendingRecords
+from fedward_node.gateway.erasure import Holdings, PendingRecords, StoredJob
 from fedward_node.gateway.ledger import Ledger
 from fedward_protocol.datasets.erasure import Cause, Selection
 from fedward_protocol.kept_models import list_models
+from fedward_protocol.plan import JobIdentity
 
 
 def uses_of(state: Path, pseudonym: str) -> dict[str, Any]:
@@ -41,8 +42,11 @@ def copies_of(
     volumes: Collection[str] = (),
     by: str = "",
     datasets: Collection[str] = (),
+    other_jobs: Sequence[StoredJob] = (),
 ) -> dict[str, Any]:
     """Return path and content of each copy of a patient, their jobs with the data sets, and unsearchable folders.
+
+    The answer also lists all jobs that have a cohort. Any other job may have read the patient.
 
     Args:
         state: the gateway's folder.
@@ -52,12 +56,14 @@ def copies_of(
         volumes: uids of the jobs whose trainers' volumes the caller has deleted, for the record.
         by: who has asked for the erasure, for the record.
         datasets: search only these; all if there are none.
+        other_jobs: the jobs of `volumes` of which the gateway may have neither a cohort nor a model.
     """
     store, holdings = CohortStore(state), Holdings(state)
     patients = store.patients_with({pseudonym})
     found = []
     holders = {}
-    jobs = [each for each in holdings.jobs() if not datasets or each.dataset in datasets]
+    by_uid = {each.job.uid: each for each in (*other_jobs, *holdings.jobs())}
+    jobs = [each for each in by_uid.values() if not datasets or each.dataset in datasets]
     for stored in jobs:
         cohort = store.cohort(stored.job.uid)
         in_dataset = {each for job in jobs if job.dataset == stored.dataset for each in patients.get(job.job.uid, ())}
@@ -71,7 +77,17 @@ def copies_of(
         has_volume = stored.job.uid in volumes
         if erase and (copies or has_volume):
             stored.erase(copies, Cause.REQUEST, PendingRecords(state).append, by=by or None, volume=has_volume)
-    return {"copies": found, "jobs": holders, "unreadable": list_models(state / "models").unreadable}
+    return {
+        "copies": found,
+        "jobs": holders,
+        "cohorts": [uid for uid in by_uid if store.cohort(uid).members],
+        "unreadable": list_models(state / "models").unreadable,
+    }
+
+
+def _other_job(text: str) -> StoredJob:
+    dataset, namespace, name, uid = text.split("/", 3)
+    return StoredJob(JobIdentity(namespace=namespace, name=name, uid=uid), dataset)
 
 
 def spent_of(state: Path, dataset: str, delta: float, same_patients: Sequence[str]) -> dict[str, float | None]:
@@ -93,6 +109,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     copies.add_argument("pseudonym")
     copies.add_argument("--erase", action="store_true")
     copies.add_argument("--volume", action="append", default=[], help="uid of a job whose volume was deleted")
+    copies.add_argument("--job", action="append", default=[], type=_other_job, help="its DATASET/NAMESPACE/NAME/UID")
     copies.add_argument("--dataset", action="append", default=[], help="search only this data set")
     copies.add_argument("--by", default="", help="who asks for the erasure")
     spent = questions.add_parser("spent", help="the ε that a data set has spent")
@@ -112,6 +129,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             volumes=chosen.volume,
             by=chosen.by,
             datasets=chosen.dataset,
+            other_jobs=chosen.job,
         )
         json.dump(found, sys.stdout)
     else:

@@ -114,6 +114,23 @@ def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs
     assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (has_ended, "")
 
 
+@pytest.mark.parametrize("has_cohort", [False, True])
+def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patient(pod, command, has_cohort):
+    if has_cohort:
+        store, job = CohortStore(pod / "state"), plan_for().job
+        store.write_record(CohortRecord(job=job, dataset="brats", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+        other = Member(pseudonym(KEY, "P2_a"), pseudonym(KEY, "P2"), "training")
+        store.write_cohort(job.uid, Cohort(key_id(KEY), (other,)))
+    status = {"conditions": [{"type": "Completed", "status": "True"}]}
+    answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()) | {"status": status})
+    answer(pod, "jobs.batch,persistentvolumeclaims", {"metadata": {"labels": {"fedward.io/site-job": "brain-1"}}})
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    command("audit", "patient", "P1", "--erase", "--only=brats", code=2 if has_cohort else 0)
+
+    assert (pod / "deleted").exists() != has_cohort
+
+
 @pytest.mark.parametrize(("verdict", "said"), [("PolicyAllows", "also deletes"), ("Declined", "site-job=brain-1")])
 def test_a_second_decline_does_not_claim_to_delete_the_volume(verdict, said):
     status = {"conditions": [{"type": "Admitted", "reason": verdict}]}

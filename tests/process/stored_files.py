@@ -1,0 +1,35 @@
+"""Compare the files that a job leaves with the manual's table of what is stored."""
+
+import re
+from fnmatch import fnmatch
+from pathlib import Path
+
+from tests.process.test_signed_study import files_naming
+
+MANUAL = Path(__file__).parents[2] / "docs/how-to/retention.md"
+
+
+def undocumented(place, root, names):
+    """Return the files that the table lacks for a place, or that match `names` although their row has no names."""
+    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in MANUAL.read_text("utf-8").splitlines()]
+    listed = {pattern: row[2] for row in rows if row[:1] == [place] for pattern in re.findall("`(.+?)`", row[1])}
+    named = files_naming(root, names)
+    files = [path for path in root.rglob("*") if path.is_file()]
+    assert files, f"{root} is empty"
+    found = []
+    for path in files:
+        contents = [text for pattern, text in listed.items() if fnmatch(str(path.relative_to(root)), pattern)]
+        if not contents or (path in named and "**names**" not in contents[0]):
+            found.append(path)
+    return found
+
+
+def undocumented_in_run(run, site, names):
+    """Return these files for one site and the aggregator of a local run."""
+    roots = {
+        "trainer": run.trainer(site),
+        "gateway": run.gateway(site),
+        "audit log": run.audit(site),
+        "aggregator": run.aggregator,
+    }
+    return [path for place, root in roots.items() for path in undocumented(place, root, names)]
