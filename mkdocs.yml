@@ -49,8 +49,10 @@ nav:
           - Operate a site: how-to/operate-a-site.md
           - Use a model at the hospital: how-to/models.md
       - Data-protection officers:
+          - Choose a privacy policy: how-to/choose-a-policy.md
           - Review and approve jobs: how-to/approving.md
-          - Withdrawal and retention: how-to/retention.md
+          - A patient withdraws: how-to/withdrawal.md
+          - End a study: how-to/retention.md
       - Hub administrators:
           - Build the images: how-to/images.md
           - Run a hub: how-to/hub-admin.md
@@ -65,7 +67,7 @@ nav:
       - Several jobs: explanation/queue.md
       - Architecture: explanation/architecture.md
       - Threat model: explanation/threat-model.md
-      - Privacy: explanation/privacy.md
+      - What leaves a hospital: explanation/privacy.md
   - Reference:
       - Glossary: reference/glossary.md
       - Commands: reference/commands.md
@@ -78,6 +80,10 @@ nav:
       - Segmentation: reference/segmentation.md
       - Classification: reference/classifier.md
       - The check of labels: reference/label-check.md
+      - Released data: reference/released-data.md
+      - Noise, budgets and secure aggregation: reference/privacy-methods.md
+      - Opt-outs and cohorts: reference/cohorts.md
+      - Audit log: reference/audit-log.md
       - Statistical methods: reference/statistical-methods.md
       - Benchmarks: reference/benchmarks.md
       - Dashboards and alerts: reference/alerts.md

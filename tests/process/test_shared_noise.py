@@ -31,5 +31,5 @@ def test_three_small_sites_are_warned_and_spend_the_promised_epsilon(tmp_path):
     last = [each for each in updates if each["round"] == 3]
     assert [tuple(each["masked_with"]) for each in last] == [SITES] * 3
     assert all(0.999 < each["reported_spent_epsilon"] <= 1 for each in last)
-    # As in the table of docs/explanation/privacy.md.
+    # As in the table of docs/reference/privacy-methods.md.
     assert {round(each["job_epsilon_alone"], 1) for each in updates} == {1.5}

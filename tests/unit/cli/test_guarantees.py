@@ -263,7 +263,7 @@ def test_the_model_card_calls_no_large_delta_a_guarantee(tmp_path):
 
 
 def test_updates_that_each_protect_do_not_together():
-    # The table in docs/explanation/privacy.md has 2.0 for one update with a multiplier of 4, and 73.6 for 300.
+    # The table in docs/reference/privacy-methods.md has 2.0 for one update with a multiplier of 4, and 73.6 for 300.
     together = loss_of_updates([(1.993, 1e-5)] * 300)
     assert (together.epsilon, together.is_meaningful) == (pytest.approx(73.6, abs=0.1), False)
 

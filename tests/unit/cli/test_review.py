@@ -62,7 +62,7 @@ def test_the_job_and_the_policy_together_protect_what_leaves():
     update, _, scores, *_ = found.leaving
     assert ("noise of 10" in update.protection, update.how_often) == (True, "30 times, at most 70")
     assert ("up to 3 means" in scores.what, "10 or more patients" in scores.protection) == (True, True)
-    # The table in docs/explanation/privacy.md rounds it to 4.9 for this noise and 30 rounds.
+    # The table in docs/reference/privacy-methods.md rounds it to 4.9 for this noise and 30 rounds.
     assert dict(found.facts)["Privacy loss"].startswith("for the whole data set ε = 4.87, δ = 1e-05 ")
     assert "3 of your budget of 8 is left" in dict(found.facts)["Privacy loss"]
     assert any("budget may be spent" in each for each in found.warnings)
@@ -82,7 +82,7 @@ def test_with_shared_noise_the_hospital_reads_the_epsilon_of_its_own_part():
     sites = ("north", *(f"site-{number}" for number in range(12)))
     found = review(subject(plan_for(sites=sites, rounds=rounds, training=Training(differential_privacy=private))))
     assert found.leaving[0].how_often == "at most 30 times"
-    # As in the table of docs/explanation/privacy.md.
+    # As in the table of docs/reference/privacy-methods.md.
     assert "at most one other site colludes with the hub; if all do, ε = 13.1" in dict(found.facts)["Privacy loss"]
     assert any("adds 1/12 of the noise" in each for each in found.warnings)
 
