@@ -12,7 +12,7 @@ from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.kept_models import DEFAULT_KEEP
 from fedward_protocol.plan import Study
 from fedward_protocol.privacy import shared_noise
-from fedward_protocol.privacy.loss import MEANINGFUL_EPSILON, Loss
+from fedward_protocol.privacy.loss import Loss
 
 Row = tuple[str, str]
 
@@ -22,6 +22,8 @@ DISCLAIMER = "This page is no legal advice, and does not say that the study comp
 _SHARED = {"counts": "its number of cases", "statistics": "statistics, such as the number of cases of each diagnosis"}
 _RESULTS = "Patients' names, diagnoses, results and sample pictures"
 _NEARLY_CERTAIN = 0.999
+_EPSILON_OF_99_PERCENT = math.log(99)
+"""Above this ε, even odds can become more than 99 to 1, which no reader would call a guess."""
 
 
 def opening(account: Account) -> list[Row]:
@@ -98,7 +100,7 @@ def _worst_case(account: Account) -> Iterator[str]:
     if _has_exposed_scores(account):
         yield "The researcher or the hub's operator could learn one patient's diagnosis from the scores."
     if losses := _protections(account):
-        if any((loss.of_change or math.inf) > MEANINGFUL_EPSILON for loss in losses):
+        if any((loss.of_change or math.inf) > _EPSILON_OF_99_PERCENT for loss in losses):
             yield "Despite added noise, a recipient could become nearly certain of one patient's diagnosis."
         else:
             yield 'A recipient could make a better guess at one patient\'s diagnosis, within the limit under "Noise".'
@@ -110,7 +112,7 @@ def _worst_case(account: Account) -> Iterator[str]:
         yield "therefore reveal the diagnosis of a patient who withdrew in between."
         yield "Your policy can refuse such jobs (maxEpsilon)."
     if account.share == "statistics":
-        yield "The statistics have no noise, and their changes can show a diagnosis."
+        yield "The statistics are exact, and their changes can show a diagnosis."
     yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
 
 

@@ -27,7 +27,7 @@ def private(epsilon):
         (head({"targetEpsilon": 1, "delta": 0.9}), ["parts of a scan", "from the scores"]),
         (head({"targetEpsilon": 1}), ["from the scores", "better guess"]),
         (private(1), ["better guess"]),
-        (private(8), ["nearly certain"]),
+        (private(3), ["nearly certain"]),
         (plan_for(model=script()), ["hide scans"]),
     ],
 )
@@ -43,7 +43,7 @@ def test_the_worst_case_follows_from_what_protects_the_job(plan, dangers):
 @pytest.mark.parametrize("share", ["counts", "statistics"])
 def test_the_worst_case_of_a_private_job_admits_exact_statistics(share):
     _, (_, worst), _ = review(subject(private(1), offering(share=share))).opening
-    assert ("statistics have no noise" in worst) == (share == "statistics")
+    assert ("statistics are exact" in worst) == (share == "statistics")
 
 
 @pytest.mark.parametrize(("plan", "is_exact"), [(head({"targetEpsilon": 1}), True), (private(1), False)])
