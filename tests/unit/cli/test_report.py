@@ -207,9 +207,9 @@ def test_each_of_117_labels_has_its_score_or_a_reason(tmp_path):
     page = Page(runs.write(tmp_path, result)).text
     summary = " ".join(" ".join(achievements(result, tmp_path)).split())
 
-    assert "organ_0 4 cases 0.600 7.00 0.800 0.400" in page
-    assert "organ_115 3 cases 0.800 – 0.800 –" in page
-    assert "organ_0 4 cases 0.600 7.00" in summary
+    assert "organ_0 4 cases 0.600, mean of sites 7.00, without north 0.800 0.400" in page
+    assert "organ_115 3 cases 0.800, without south – 0.800 –" in page
+    assert "organ_0 4 cases 0.600, mean of sites 7.00, without north" in summary
     for text in (page, summary):
         assert "no score for organ_116: in no validation case" in text
         assert "fedward predict" in text
