@@ -97,13 +97,13 @@ networkPolicy:
   # Pods that may read metrics, as a list of NetworkPolicy peers.
   scrapers:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
-  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift. Default: any address, at dnsPorts
-  # only, because clusters differ in where DNS answers. Pods that run a researcher's code never reach DNS.
+  # DNS servers, as a list of NetworkPolicy peers. `openshift` adds those of OpenShift. If the list is empty, pods may
+  # reach any address on dnsPorts. Pods that run a researcher's code never reach DNS.
   dns: []
   # Ports that the pods of the DNS servers listen on.
   dnsPorts: [53]
   # Addresses and ports of the API server. To find them: kubectl get endpointslices kubernetes
-  # Keep the addresses with Cilium, which does not match nodes by address.
+  # If you use Cilium, do not change cidrs, because Cilium does not match nodes by their addresses.
   apiServer:
     cidrs: [0.0.0.0/0, "::/0"]
     ports: [443, 6443, 16443]

@@ -78,7 +78,8 @@ def _intensities(name: str, index: int, cases: _Cases) -> Iterator[Notice]:
             "like MRI, so padding and field of view change its contrast"
         )
         remedy = (
-            "Name the channel CT, or set training.normalization to a window; if only some scans are CT, check them."
+            'Name the channel CT in dataset.json, as in {"channel_names": {"0": "CT"}}, or set the '
+            "job's training.normalization to a window. If only some scans are CT, check them."
         )
         yield from _about(scales[Scale.HOUNSFIELD], NoticeCode.CT_NOT_DECLARED, message, remedy)
 
