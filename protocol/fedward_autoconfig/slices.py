@@ -148,7 +148,7 @@ def choose_mirrored_prediction(draft: Draft) -> None:
     """Let a slice network that the rules chose also predict the mirror image, if it trains on mirrored slices."""
     axes = [axis for axis in draft.get("training.mirror") if axis != draft.get("model.network.args.slice_axis")]
     if draft.has_slice_network and draft.has_chosen("model.network.name") and axes:
-        reason = "the mean with the prediction for the mirror image is a little better than either"
+        reason = "averaging the predictions for a scan and its mirror image is a little more accurate"
         draft.choose("model.network.args.mirror_axis", axes[0], reason)
 
 
@@ -199,7 +199,7 @@ def _choose_network(draft: Draft, pool: Pool, across: int | None, *, is_linear: 
         )
     if draft.has_pretrained and not is_given and draft.get("model.initial") is None:
         weights = SLICE_NETWORKS[name]
-        reason = f"the encoder starts from {weights.credit()}, which few cases and steps cannot replace"
+        reason = f"pretraining helps when cases are few, so the encoder starts from {weights.credit()}"
         draft.choose("model.network.pretrained", weights.name, reason)
     return name
 

@@ -136,9 +136,8 @@ def _account(account: Account) -> Iterator[str]:
     """Show where scans, labels and split come from, and what is left aside."""
     yield _row("files", ", ".join(str(group) for group in account.files if group.role is not Role.UNUSED))
     if account.paths:
-        yield _row(
-            "paths", f"{account.sources.get('cases', 'guessed; to change them, correct this in a dataset.json')}:"
-        )
+        source = account.sources.get("cases", "guessed; if the next line is wrong, copy it to dataset.json and edit it")
+        yield _row("paths", f"{source}:")
         yield " " * _INDENT + visible(json.dumps(account.paths, ensure_ascii=False))
     if account.example:
         yield _row("example", "; ".join(f"{part} {text}" for part, text in account.example.items()))

@@ -38,7 +38,7 @@ def prediction_checks(out: Path, result: Result, board: list[SplitScores]) -> It
         yield "A scan gets a note if it is much further from the training scans than the validation scans are."
     yield (
         "For this, the model carries statistics of the sites' scans. "
-        "They can show someone who has a scan that it was used for training."
+        "Someone who has both the model and a scan may be able to tell whether that scan was used for training."
     )
 
 

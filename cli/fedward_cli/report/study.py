@@ -144,8 +144,9 @@ def _total(groups: Sequence[_Group]) -> str:
 
 def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
     yield (
-        "The table has only what the hospitals released. They withhold numbers below minCases, also of unusable cases, "
-        "and secure aggregation hides the training cases."
+        "The table has only what the hospitals released. A hospital withholds counts below the minimum in its "
+        "policy (minCases), so a few unusable cases may go unreported. "
+        "Secure aggregation, if it is on, hides the number of training cases."
     )
     if any(split.split != "validation" for split in board):
         yield "Test cases are those with a score."

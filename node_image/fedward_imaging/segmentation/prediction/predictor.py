@@ -103,8 +103,8 @@ class Predictor:
         self.gaps = self._check.gaps
         if others := [label.region for label in label_values if label.region not in self._limits.confidence]:
             self.gaps += (
-                f"not calibrated: the confidence of {show_names(others)}, which gets a note only below "
-                f"{DEFAULT_CONFIDENCE}; also look at the results with the lowest confidence",
+                f"not calibrated: training set no confidence limit for {show_names(others)}, so the default of "
+                f"{DEFAULT_CONFIDENCE} applies; also look at the results with the lowest confidence",
             )
 
     @property
