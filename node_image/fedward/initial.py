@@ -18,6 +18,11 @@ from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
 from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
 
+OUTPUT_TENSORS = "output_tensors"
+"""A model's attribute with the tensors that depend on its outputs, and for each whether only its rows do.
+
+Shapes do not show these tensors if `model.initial` has other outputs, but equally many.
+"""
 _COPY = "from the job that trained it, copy"
 _NEW_LOGIT_GAP = 3
 _MOST_LEFT_OUT = 0.25
@@ -41,9 +46,10 @@ def load_initial(model: Model, path: Path, plan: Mapping[str, Any]) -> list[str]
     task = built_in_task(plan["model"].get("task"), has_own_code=not plan["model"].get("network"))
     if task and task.needs_bundle:
         found = _without_bundling(found, own)
-    left_out = _other_channels(own, found)
+    outputs = getattr(model, OUTPUT_TENSORS, {})
+    left_out = list(dict.fromkeys([*_other_channels(own, found), *(name for name in outputs if name in found)]))
     _check_trained(left_out, own, found, plan)
-    regrouped = _outputs_by_name(left_out, own, found, plan)
+    regrouped = _outputs_by_name([name for name in left_out if outputs.get(name, True)], own, found, plan)
     left_out = [name for name in left_out if name not in regrouped]
     if left_out:
         sys.stderr.write(f"warning: {describe_left_out(left_out)}\n")
@@ -121,6 +127,8 @@ def _outputs_by_name(names: Sequence[str], own: Arrays, found: Arrays, plan: Map
         if before[0] == after[0] == "background":
             is_bias = own[name].ndim == 1
             fresh = [earlier["background"] - (_NEW_LOGIT_GAP if is_bias else 0)] * len(after)
+        elif before[0] == "background":  # a logit of softmax counts only relative to the others
+            earlier = {output: values - earlier["background"] for output, values in earlier.items()}
         regrouped[name] = np.concatenate([earlier.get(output, new) for output, new in zip(after, fresh, strict=True)])
     return regrouped
 

@@ -6,15 +6,16 @@ from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.draft import Draft, show_names
-from fedward_autoconfig.regions import Regions, declares_labels, name_regions
+from fedward_autoconfig.regions import Regions, brats_regions, declares_labels, name_regions
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.plan import Plan
 
 
-def add_new_labels(draft: Draft, earlier: Regions, sites: Sequence[Statistics]) -> bool:
+def add_new_labels(draft: Draft, earlier: Regions | None, sites: Sequence[Statistics]) -> bool:
     """Choose the earlier regions and one for each further label that all sites declare; return whether there is any."""
-    if draft.only_evaluates:
+    earlier = earlier or brats_regions(sites)
+    if draft.only_evaluates or not all(declares_labels(site, earlier) for site in sites):
         return False
     further = _labels_outside(earlier, sites)
     new = [label for label in further if all(declares_labels(site, {"": [label.name]}) for site in sites)]
@@ -35,8 +36,8 @@ def keep_common_outputs(draft: Draft, earlier: Plan) -> None:
 
 def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     """Name the labels that a job adds to `model.initial`, that it leaves out, and that it may forget."""
-    regions = plan.data.regions
-    if not (plan.model.initial and plan.rounds.count and regions and sites):
+    regions = plan.data.regions or brats_regions(sites)
+    if not (plan.model.initial and plan.rounds.count and sites):
         return
     if added := [name for name in regions if name not in (plan.training.initial_outputs or regions)]:
         yield f"this job also learns {show_names(added)}, unlike model.initial; to choose otherwise, set data.regions"

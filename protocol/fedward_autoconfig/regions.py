@@ -103,6 +103,16 @@ def _share_labels(regions: Regions, site: Statistics) -> bool:
     return len(set(used)) < len(used)
 
 
+def brats_regions(sites: Sequence[Statistics]) -> Regions:
+    """Return the regions that a job without `data.regions` has, with the sites' names of their labels."""
+    regions = {}
+    inner: list[str] = []
+    for region, names in reversed(_BRATS_LABELS.items()):
+        inner += names
+        regions[region] = sorted({label.name for site in sites for label in _find(inner, site)})
+    return regions
+
+
 def declares_labels(site: Statistics, regions: Regions) -> bool:
     """Return whether a site declares every label of some regions."""
     return all(_find([name], site) for names in regions.values() for name in names)

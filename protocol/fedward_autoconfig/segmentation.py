@@ -92,7 +92,7 @@ def inherit_regions(draft: Draft, model: EarlierModel, sites: Sequence[Statistic
         fits = all(are_brats)
     else:
         fits = all(declares_labels(site, regions) for site in sites) if sites else not names_brats(draft)
-    if draft.get("data.regions") is None and not (fits and regions and add_new_labels(draft, regions, sites)):
+    if draft.get("data.regions") is None and not (fits and add_new_labels(draft, regions, sites)):
         if not (fits or draft.only_evaluates):
             return False
         inherit_field(draft, "data.regions", regions)

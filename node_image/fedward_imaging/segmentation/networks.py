@@ -10,6 +10,7 @@ from pathlib import Path
 import torch
 from monai.networks import nets
 
+from fedward.initial import OUTPUT_TENSORS
 from fedward.weights import read_weights
 from fedward_imaging.datasets.discovery.layouts import region_names
 from fedward_imaging.doubts.buffers import add_profiles
@@ -83,6 +84,8 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     Raises:
         RefusedError: NETWORK_INVALID if the pretrained weights are not available.
     """
+    if plan.training.initial_outputs not in (None, plan.output_names):
+        setattr(network, OUTPUT_TENSORS, _output_tensors(network, plan))
     if not isinstance(network, SliceNetwork):
         return
     assert network.head.bias is not None
@@ -91,6 +94,15 @@ def initialise(network: torch.nn.Module, plan: Plan) -> None:
     if name and plan.model.initial is None:
         weights = read_weights(find_weights(PRETRAINED[name]))
         network.load_encoder({name: torch.from_numpy(values) for name, values in weights.items()})
+
+
+def _output_tensors(network: torch.nn.Module, plan: Plan) -> dict[str, bool]:
+    """Return the tensors that one more output would enlarge, and for each whether it would only gain rows."""
+    arguments = network_arguments(plan) | {"out_channels": len(plan.output_names) + 1}
+    wider = type(network)(**arguments).state_dict()
+    own = network.state_dict()
+    changed = [name for name in wider if name in own and wider[name].shape != own[name].shape]
+    return {name: wider[name].shape[1:] == own[name].shape[1:] for name in changed}
 
 
 def load_network(plan: Plan, model: Path) -> torch.nn.Module:

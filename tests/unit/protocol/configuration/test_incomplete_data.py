@@ -104,3 +104,18 @@ def test_a_job_that_only_scores_gains_no_region():
     spec = inherit(job_spec(sites, rounds={"count": 0}), EarlierModel(plan_for(site())), sites).spec
 
     assert set(spec["data"]["regions"]) == {"liver", "tumour"}
+
+
+def test_a_model_of_brats_learns_a_new_label_beside_its_three_regions():
+    labels = ("core", "oedema", "enhancing")
+    before, after = (site(format="brats2023", labels=each) for each in (labels, (*labels, "cavity")))
+    earlier = plan_for(before)
+
+    plan, _ = continued(earlier, after)
+
+    regions = {name: set(each) for name, each in plan.data.regions.items()}
+    assert regions == {"wt": set(labels), "tc": {"core", "enhancing"}, "et": {"enhancing"}, "cavity": {"cavity"}}
+    assert [each for each in plan.data.label_values if each.region != "cavity"] == list(earlier.data.label_values)
+    assert plan.training.initial_outputs == earlier.output_names
+    assert continued(earlier, before)[0].data.regions is None
+    assert "does not learn: cavity" in continued(earlier, before, after)[1]
