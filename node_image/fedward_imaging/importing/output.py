@@ -60,14 +60,25 @@ class Output:
         for name in rules.label_names:
             self._all_values.setdefault(label_name(name), len(self._all_values) + 1)
         self.values: dict[str, int] = {name: self._all_values[label_name(name)] for name in rules.label_names}
+        self._earlier_names: dict[tuple[str, str], str] = {}
+        if len(rules.channels) > 1 and any(rule.optional for rule in rules.channels.values()):
+            for record in (each for each in state.records() if each.channels == self._channels):
+                self._earlier_names |= {(record.name.partition("_")[0], key): record.name for key in record.inputs}
 
     def name_of(self, case: Case) -> str:
-        # The name must stay when a later import adds the series of an optional channel.
-        required = [stack.series for name, stack in case.scan.items() if not self.rules.channels[name].optional]
-        series = required[0] if required else case.first.series
-        key = series.key if required or len(self.rules.channels) == 1 or series.is_picture else ""
-        scan = self.state.pseudonym("scan", series.info.study_uid, key)
-        return f"{self.people.pseudonym_of(series.info)}_s{scan[:10]}"
+        """Name a case after its first series. It keeps that name when an optional series comes or goes."""
+        series = case.first.series
+        patient = self.people.pseudonym_of(series.info)
+        for stack in case.scan.values():
+            if earlier := self._earlier_names.get((patient, stack.series.key)):
+                return earlier
+        scan = self.state.pseudonym("scan", series.info.study_uid, series.key)
+        return f"{patient}_s{scan[:10]}"
+
+    def loses_channel(self, case: Case, earlier: Record) -> bool:
+        """Return whether a case lacks a channel that an earlier import has written."""
+        absent = [number for number, name in enumerate(self.rules.channels) if name not in case.scan]
+        return any(file.endswith(f"/{earlier.name}_{number:04}{ENDING}") for file in earlier.files for number in absent)
 
     def record_of(self, case: Case, parts: Parts) -> Record:
         """Return a case's record, without files."""

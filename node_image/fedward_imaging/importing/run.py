@@ -222,7 +222,8 @@ def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[st
             is_same = earlier.fingerprint == record.fingerprint
             # Under other rules, a drawing may be left out on purpose.
             is_replaced = earlier.rules != record.rules and record.name in outdated
-            is_part = not is_same and not is_replaced and _is_part(record, earlier)
+            has_less = _is_part(record, earlier) or output.loses_channel(case, earlier)
+            is_part = not is_same and not is_replaced and has_less
             if is_part:
                 report.notes.add(place, f"the source has only a part of {record.name}; to replace it, delete its files")
             if is_same or is_part:

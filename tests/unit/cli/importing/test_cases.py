@@ -145,6 +145,19 @@ def test_an_optional_channel_may_be_missing_and_can_be_added_later(run, source, 
     assert sorted(path.name[-11:] for path in out.glob("imagesTr/*")) == ["0000.nii.gz", "0001.nii.gz"]
 
 
+@pytest.mark.parametrize("is_complete", [True, False])
+def test_a_case_keeps_its_name_and_channels_when_one_becomes_optional(run, source, out, is_complete):
+    write_study(source, 2, modality="MR", **same_study(write_study(source, 1)))
+    run(rules="channels: {MR: {modality: MR}, CT: {modality: CT}}")
+    before = sorted(out.glob("images*/*"))
+
+    rules = "channels: {MR: {modality: MR, optional: true}, CT: {modality: CT}}"
+    run(rules=rules, source=source if is_complete else source / "1")
+
+    assert len(before) == 2
+    assert sorted(out.glob("images*/*")) == before
+
+
 def test_echoes_are_skipped_until_rules_select_them(run, source, out):
     shared = {"modality": "MR", "SeriesInstanceUID": "1.2.3"}
     first = write_study(source, 1, {"Liver": LIVER}, EchoTime=2, **shared)
