@@ -20,11 +20,13 @@ from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
 from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.incomplete import with_incomplete_cases
+from fedward_imaging.datasets.incomplete import lacking_channels, with_incomplete_cases
 from fedward_imaging.datasets.legend.declared import declaration_of
+from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.voxels.colours import COLOURS
+from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import copied_csv
@@ -153,13 +155,24 @@ def _lists(source: Source, cases: Sequence[Case]) -> dict[str, Any]:
 
 def _entry(source: Source, case: Case) -> dict[str, Any]:
     images = _images(source, case)
-    if f"/{case.name}_0000." in images[0]:  # listed without the numbers of its channels
-        images = [images[0].replace(f"/{case.name}_0000.", f"/{case.name}.")]
+    if _has_numbered_files(case):  # listed without the numbers of its channels
+        first = source.relative(case.image_files[0])
+        ending = first.name.removeprefix(stem_of(first.name))
+        images = [f"./{first.with_name(case.name + ending).as_posix()}"]
     return {"image": images[0] if len(images) == 1 else images, "label": _label(source, case)}
 
 
+def _has_numbered_files(case: Case) -> bool:
+    return all(re.fullmatch(rf"{re.escape(case.name)}_\d{{4}}", stem_of(path.name)) for path in case.image_files)
+
+
 def _images(source: Source, case: Case) -> list[str]:
-    paths = dict.fromkeys(volume.path for volume in case.images.values())
+    """List a case's files. Positions give the channels, so a missing file is listed too."""
+    paths = list(case.image_files)
+    channels = source.folder.channels
+    first = paths[0]
+    for position in map(channels.index, lacking_channels(case, channels)):
+        paths.insert(position, first.with_name(f"{Path(case.name).name}_missing{position}{ending_of(first.name)}"))
     return [f"./{source.relative(path).as_posix()}" for path in paths]
 
 

@@ -11,11 +11,11 @@ from fedward_protocol.scores.region_metrics import without_channel
 
 def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequence[RoundRecord]) -> Iterator[str]:
     """Yield the section's sentences; none for a job without `training.channelDropout`."""
-    if not (result.network and result.network.may_lack_channels):
+    if not (result.network and result.network.may_lack_channels and len(result.network.modalities) > 1):
         return
     channels = result.network.modalities
     names = ["dice", *map(without_channel, channels)]
-    yield "This model accepts a scan that lacks a channel. To show the cost, each channel was left out in turn."
+    yield "This model accepts a scan that lacks a channel."
     sentences = []
     for split in board:
         metrics = {name: score.value for name in names if (score := split.get("", name))}
@@ -23,8 +23,15 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
             sentences.append(f"On the {split.split} patients, {scores}.")
     if not sentences and records and (scores := _scores(records[-1].metrics, channels)):
         sentences.append(f"On the validation cases, {scores}.")
-        sentences.append("These figures are of the last round's model, and the delivered one is of an earlier round.")
-    yield from sentences or ["The sites did not release these scores, so the cost is not known."]
+        sentences.append("These figures are of the last round's model, which need not be the delivered one.")
+    if not sentences:
+        yield "This run has no scores without each channel, so the cost is not known."
+        return
+    yield from sentences
+    yield (
+        "A patient who lacks a channel anyway has the same score without it, so a complete scan can lose more than "
+        "these figures show. A figure leaves out patients who have only that channel, and sites where too few have it."
+    )
 
 
 def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:

@@ -56,8 +56,10 @@ def write_report(out: Path) -> Path:
     board = scoreboard(result)
     is_2d = result.task_record is not None and result.task_record.has_2d_regions
     warnings = read_warnings(out)
-    # The other warnings count the skipped cases, but this one does not know whether the job skips its own.
-    has_incomplete_cases = any(each.code == NoticeCode.CHANNEL_MISSING for each in warnings)
+    # The other warnings count the skipped cases, but these do not show whether the job skips any.
+    has_incomplete_cases = any(
+        each.code in (NoticeCode.CHANNEL_MISSING, NoticeCode.CHANNELS_DIFFER) for each in warnings
+    )
     baselines = read_baselines(out)
     text = render(
         "report.html",

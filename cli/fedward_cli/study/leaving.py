@@ -16,7 +16,9 @@ from fedward_protocol.privacy.score_noise import noisy_metrics
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
 _SHARED = {
     "counts": "Number of cases in the data set",
-    "statistics": "Statistics of the data set: sizes, intensities, and names and counts of labels and classes",
+    "statistics": (
+        "Statistics of the data set: sizes, intensities, missing sequences, names and counts of labels and classes"
+    ),
 }
 
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Folder, Notice
@@ -59,15 +60,22 @@ def allow_missing(cases: Sequence[Case], channels: Sequence[str], unread: Sequen
     """Let each case lack channels, or else give it the `unread` images that bear its name or lie in its own folder."""
     owners = defaultdict(set)
     for case in cases:
-        for path in case.image_files:
-            owners[path.parent].add(case.name)
-    spelt = {path: _spelling(stem_of(path.name)) for path in unread}
+        for folder in {folder for path in case.image_files for folder in path.parents}:
+            owners[folder].add(case.name)
+    beginnings = Counter(map(_common_beginning, cases))
+    spelt = {path: _spelling(path.parent.name) + _spelling(stem_of(path.name)) for path in unread}
+    neighbours = {path: next((owners[each] for each in path.parents if each in owners), None) for path in unread}
 
     def decide(case: Case) -> Case:
         if case.has_short_list or not 0 < len(lacking_channels(case, channels)) < len(channels):
             return case
-        name = _spelling(Path(case.name).name)
-        suspects = tuple(path for path in unread if name in spelt[path] or owners.get(path.parent) == {case.name})
+        names = [_spelling(Path(case.name).name)]
+        # In a list or a table, a case's name need not be a part of its files' names.
+        if (beginning := _common_beginning(case)) and beginnings[beginning] == 1:
+            names.append(_spelling(beginning))
+        suspects = tuple(
+            path for path in unread if any(name in spelt[path] for name in names) or neighbours[path] == {case.name}
+        )
         return replace(case, may_lack_channels=not suspects, unread_images=suspects)
 
     return [decide(case) for case in cases]
@@ -89,6 +97,13 @@ def incomplete_notices(cases: Iterable[Case], channels: Sequence[str]) -> list[N
         message = f"cases have files for {found}, but none for {', '.join(lacking)}"
         notices.append(Notice(NoticeCode.CHANNEL_MISSING, len(names), message, remedy, tuple(names)))
     return notices
+
+
+def _common_beginning(case: Case) -> str:
+    """Return the words with which the names of all of a case's images begin, without the last word of any."""
+    names = [words_of(stem_of(path.name))[:-1] for path in case.image_files]
+    shared = takewhile(lambda words: len(set(words)) == 1, zip(*names, strict=False))
+    return " ".join(words[0] for words in shared)
 
 
 def _spelling(name: str) -> str:

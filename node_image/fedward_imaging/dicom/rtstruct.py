@@ -103,7 +103,10 @@ class RtStruct:
         if is_coarse:
             notes += ("a structure was drawn on thicker slices; each slice takes the nearest contour",)
         elif skips_slices:
-            notes += ("the contours of a structure skip slices; if it is solid, interpolate it before the export",)
+            notes += (
+                "the contours of a structure skip slices; if it is solid, interpolate it before the export, or, if all "
+                'structures skip the same slices, add "emptySlices": "undrawn" to dataset.json',
+            )
         return Drawing(sections, spacing, is_coarse, notes)
 
     def _fill(self, contours: list[Attributes], stack: Stack) -> tuple[list[Section], tuple[str, ...]]:

@@ -8,17 +8,24 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+import numpy as np
 import torch
 
 import fedward
 from fedward_imaging.segmentation.cases import Item
 from fedward_imaging.segmentation.validation import score_cases
+from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.region_metrics import without_channel
 
 
 def with_ablations(
-    scores: fedward.Scores, network: torch.nn.Module, cases: Sequence[Item], plan: Plan, task: fedward.Task
+    scores: fedward.Scores,
+    network: torch.nn.Module,
+    cases: Sequence[Item],
+    plan: Plan,
+    task: fedward.Task,
+    min_cases: int,
 ) -> fedward.Scores:
     """Add the Dice without each channel to the scores of some cases, in a job with `training.channelDropout`.
 
@@ -32,11 +39,23 @@ def with_ablations(
     single = scores.single
     names = list(zip(single.cases, single.patients, strict=True))
     values = dict(single.values)
+    scored = [index for index, dice in enumerate(values["dice"]) if not math.isnan(dice)]
+    present = {index: set(range(len(channels))).difference(cases[index]()["absent"]) for index in scored}
     for position, channel in enumerate(channels):
-        reduced = score_cases(network, [partial(_without, item, position) for item in cases], names, plan, task)
+        holders = [index for index in scored if position in present[index]]
+        # The difference from the Dice with all channels describes only the patients who have this one.
+        if is_small_group(len({single.patients[index] for index in holders}), min_cases):
+            continue
+        # Without its only channel, a case is no scan that the model would be given.
+        wanted = [index for index in holders if len(present[index]) > 1]
+        items = [partial(_without, cases[index], position) for index in wanted]
+        reduced = score_cases(network, items, [names[index] for index in wanted], plan, task)
         if task.stopped:
             return scores
-        values[without_channel(channel)] = reduced.single.values.get("dice", [math.nan] * len(names))
+        dice = np.array(values["dice"], float)
+        dice[holders] = math.nan
+        dice[wanted] = reduced.single.values.get("dice", math.nan)
+        values[without_channel(channel)] = dice.tolist()
     return fedward.Scores(replace(single, values=values))
 
 

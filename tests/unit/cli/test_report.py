@@ -22,6 +22,7 @@ from fedward_cli.records import (
 )
 from fedward_cli.report import write_report
 from fedward_cli.report.data import columns, compare, curves, mean_curve
+from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.terminal.summary import achievements
 
 HOSTILE = "<script>alert(1)</script>\"'><img src=x onerror=alert(2)>{{ 7*7 }}"
@@ -248,3 +249,12 @@ def test_a_report_makes_no_claim_about_what_the_researchers_own_code_sent(tmp_pa
     foreign = run.model_copy(update={"network": run.network.model_copy(update={"runs_foreign_code": True})})
 
     assert "No scan left" not in Page(runs.write(tmp_path, foreign)).text
+
+
+@pytest.mark.parametrize("channels", [("ct",), ("ct", "pet")])
+def test_only_a_model_of_several_channels_is_said_to_do_without_one(channels):
+    network = Network(name="SegResNet", aggregation="FedAvg", modalities=channels, may_lack_channels=True)
+
+    text = " ".join(missing_channels(runs.result(network=network), [], []))
+
+    assert bool(text) == ("not known" in text) == (len(channels) > 1)

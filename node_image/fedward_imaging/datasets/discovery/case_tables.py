@@ -110,7 +110,8 @@ def rows_of(base: Path, cases: Sequence[Case]) -> list[list[str]]:
     """Return the header and the rows of a table in the folder `base` that lists these cases."""
     rows = []
     for case in cases:
-        has_channels = len(case.image_files) > 1
+        is_lone_channel = [volume.channel for volume in case.images.values()] == [None]
+        has_channels = len(case.image_files) > 1 or is_lone_channel
         scans = {volume.path: channel if has_channels else "" for channel, volume in case.images.items()}
         masks = [(label, relative_path(base, path)) for label, path in mask_files(case)]
         for (scan, channel), (label, mask) in product(scans.items(), masks or [("", "")]):

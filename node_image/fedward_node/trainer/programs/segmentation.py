@@ -96,7 +96,7 @@ def main() -> None:
         labels.run_if_due(task)
         if task.tests:
             scores = score_cases(network, cases.test, cases.names[TEST], plan, task, is_test=True, tally=tally)
-            task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task)))
+            task.submit_test(groups.add_to(with_ablations(scores, network, cases.test, plan, task, job.min_cases)))
             continue
         checkpoint = Checkpoint(job.state / "round.pt", f"{plan.digest().hex()} {task.round} {_digest(network)}")
         metrics = _saved_metrics(checkpoint)
@@ -105,7 +105,7 @@ def main() -> None:
             metrics = score_cases(
                 network, cases.validation, cases.names[VALIDATION], plan, task, ballot=ballot, tally=tally
             )
-            metrics = with_ablations(metrics, network, cases.validation, plan, task)
+            metrics = with_ablations(metrics, network, cases.validation, plan, task, job.min_cases)
             if task.trains and not task.stopped:
                 task.check_metrics(metrics)
                 rows = tally.rows(job.min_cases) if tally else None

@@ -1,15 +1,19 @@
 """Cases that lack a channel, and files that are only misnamed."""
 
+from types import SimpleNamespace
+
 import numpy as np
 import pytest
 import torch
-from tests.unit.imaging.survey.sites import NAMES, brats, describe, liver, save
+from tests.unit.imaging.survey.sites import NAMES, brats, ct, describe, liver, save
 from tests.unit.node.trainer.brats_folders import a_plan
 
 from fedward_cli.data.split import split_dataset
 from fedward_imaging.datasets.discovery.unlabelled import find_scans, read_images, with_incomplete_scans
+from fedward_imaging.segmentation.ablation import with_ablations
 from fedward_imaging.segmentation.cases import load_cases
 from fedward_imaging.segmentation.loading import load_batches
+from fedward_imaging.segmentation.validation import score_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.reasons import RefusedError
@@ -100,6 +104,95 @@ def test_a_split_keeps_such_cases(tmp_path):
     split_dataset(without_t1c(tmp_path / "all", NAMES[:4]), tmp_path / "sites", sites=2)
 
     assert len(list(tmp_path.glob("sites/*/*/*-seg.nii.gz"))) == len(NAMES)
+
+
+def in_layout(folder, layout):
+    """Write complete cases, and return the pattern of their images' paths."""
+    image = {
+        "numbers": "imagesTr/{case}_000{number}.nii.gz",
+        "case first": "{case}/{channel}/scan.nii.gz",
+        "channel first": "{channel}/{case}/scan.nii.gz",
+    }.get(layout, "scans/{case}-{channel}.nii.gz")
+    entries = {}
+    rows = ["case,channel,image,mask"]
+    for position, name in enumerate(NAMES):
+        entry = entries[name] = {"image": [], "label": f"labelsTr/{name}.nii.gz"}
+        save(folder / entry["label"], liver(1))
+        for number, channel in enumerate(CHANNELS):
+            path = image.format(case=name, channel=channel, number=number)
+            save(folder / path, ct(path, liver()))
+            entry["image"].append(path)
+            rows.append(f"study{position},{channel},{path},{entry['label']}")
+    if layout == "table":
+        (folder / "cases.csv").write_text("\n".join(rows))
+    fields = {
+        "numbers": {"training": [each | {"image": f"imagesTr/{name}.nii.gz"} for name, each in entries.items()]},
+        "lists": {"training": list(entries.values())},
+        "dataset": {"dataset": entries},
+        "table": {"caseTable": "cases.csv"},
+    }.get(layout, {"scanPath": image, "maskPath": "labelsTr/{case}.nii.gz"})
+    describe(folder, channel_names=dict(enumerate(CHANNELS)), labels={"liver": 1}, **fields)
+    return image
+
+
+@pytest.mark.parametrize("layout", ["numbers", "lists", "dataset", "table", "case first"])
+def test_after_a_split_each_file_is_still_the_same_channel(tmp_path, layout):
+    source = tmp_path / "all"
+    image = in_layout(source, layout)
+    for name, numbers in {"case_3": [0], "case_4": [1], "case_5": [0, 1, 3]}.items():
+        for number in numbers:
+            (source / image.format(case=name, channel=CHANNELS[number], number=number)).unlink()
+
+    def channels_in(folder):
+        cases = [case for case, _ in survey(folder, may_lack_channels=True).sides]
+        return {each.path.relative_to(folder): name for case in cases for name, each in case.images.items()}
+
+    split_dataset(source, tmp_path / "sites", sites=2)
+
+    first, second = (channels_in(path.parent) for path in tmp_path.glob("sites/*/dataset.json"))
+    assert first | second == channels_in(source)
+    assert len(first | second) == 19
+
+
+@pytest.mark.parametrize("layout", ["numbers", "lists", "table", "case first", "channel first"])
+def test_a_misnamed_file_keeps_only_its_own_case_out_in_any_layout(tmp_path, layout):
+    image = in_layout(tmp_path, layout)
+    for name in NAMES[:2]:
+        (tmp_path / image.format(case=name, channel="t2w", number=2)).unlink()
+    save(tmp_path / image.format(case=NAMES[0], channel="tse", number=7), ct("misnamed", liver()))
+
+    problems = survey(tmp_path, may_lack_channels=True).problems
+
+    assert [(each.code, each.count) for each in problems] == [("ModalityMissing", 1)]
+
+
+def ablated(folder, min_cases):
+    """Return the score of each case without each channel."""
+    plan = a_plan(training={"patch": [16, 16, 16], "channelDropout": 0.15})
+    split = load_cases([folder], plan, 1)
+    cases = [*split.training, *split.validation]
+    network = torch.nn.Conv3d(len(CHANNELS), 3, 1)
+    task = SimpleNamespace(stopped=False, trains=False, progress=lambda *_, **__: None)
+    scores = score_cases(network, cases, list(zip(NAMES, NAMES, strict=True)), plan, task)
+    return with_ablations(scores, network, cases, plan, task, min_cases).single.values
+
+
+@pytest.mark.parametrize(("holders", "is_reported"), [(0, True), (1, False), (3, True)])
+def test_the_score_without_a_channel_does_not_describe_the_few_who_have_it(tmp_path, holders, is_reported):
+    values = ablated(without_t1c(tmp_path, NAMES[holders:]), min_cases=3)
+
+    assert ("without_t1c" in values) == is_reported
+    assert "without_t2f" in values
+
+
+def test_a_case_is_not_scored_without_its_only_channel(tmp_path):
+    brats(tmp_path)
+    for channel in CHANNELS[1:]:
+        (tmp_path / f"case_0/case_0-{channel}.nii.gz").unlink()
+
+    values = ablated(tmp_path, min_cases=1)
+
+    assert [np.isnan(values[f"without_{channel}"]).sum() for channel in CHANNELS] == [1, 0, 0, 0]
 
 
 def scan_of(folder, names):
