@@ -90,6 +90,8 @@ def replace_the_gpu(clocks: Clocks, prediction: Path) -> None:
         return 1.0
 
     def segment(_: object, image: torch.Tensor, __: object, plan: Any, **___: object) -> inference.Segmentation:
+        if getattr(plan.training, "fit_windows", False):
+            image = image[:, *inference._windows_of(image, plan).box]
         axes = zip(image.shape[1:], plan.training.patch, strict=True)
         windows = math.prod(1 + math.ceil(max(0, length - size) / (size * (1 - OVERLAP))) for length, size in axes)
         with clocks.gpu(windows * STEP_S / plan.training.batch_size / 3):
