@@ -21,7 +21,7 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
         metrics = {name: score.value for name in names if (score := split.get("", name))}
         if scores := _scores(metrics, channels):
             sentences.append(f"On the {split.split} patients, {scores}.")
-    if not sentences and records and (scores := _scores(records[-1].metrics, channels)):
+    if not sentences and records and (scores := _scores(_last_means(records, names), channels)):
         sentences.append(f"On the validation cases, {scores}.")
         sentences.append("These figures are of the last round's model, which need not be the delivered one.")
     if not sentences:
@@ -32,6 +32,18 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
         "A patient who lacks a channel anyway has the same score without it, so a complete scan can lose more than "
         "these figures show. A figure leaves out patients who have only that channel, and sites where too few have it."
     )
+
+
+def _last_means(records: Sequence[RoundRecord], names: Sequence[str]) -> dict[str, float]:
+    """Return the last model's means over the validation cases of all sites."""
+    last = max((each.attempt, each.evaluated_round) for each in records)
+    sites = {each.site: each.metrics for each in records if (each.attempt, each.evaluated_round) == last}
+    pooled = {}
+    for name in names:
+        means = [metrics[name] for metrics in sites.values() if name in metrics]
+        if count := sum(mean.count for mean in means):
+            pooled[name] = sum(mean.sum for mean in means) / count
+    return pooled
 
 
 def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:

@@ -36,7 +36,6 @@ def check_offered(folder: Folder, channels: Sequence[str]) -> None:
 
 def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
     """Return a data set in which a case may lack some of these channels, if no unread image could be one of them."""
-    assert folder.root is not None
     if not folder.has_masks:  # a classifier needs every channel
         return folder
     folder = replace(folder, may_lack_channels=True)
@@ -45,6 +44,7 @@ def with_incomplete_cases(folder: Folder, channels: Sequence[str]) -> Folder:
     # A misnamed file can have become a case of its own, which then has no labels.
     labelled = [case for case in folder.cases if case.is_labelled]
     used = {path for case in (*labelled, *folder.test_cases) for path in case.files}
+    assert folder.root is not None
     files, _ = walk(folder.root)
     unread = [path for path in images_among(files) if path not in used]
     allowed = iter(allow_missing(labelled, channels, unread))

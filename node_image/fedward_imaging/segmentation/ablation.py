@@ -34,7 +34,8 @@ def with_ablations(
     channels = plan.data.modalities
     is_wanted = plan.training.channel_dropout and len(channels) > 1 and plan.evaluation.noise is None
     has_room = len(scores) + len(channels) <= plan.evaluation.most_metrics
-    if task.trains or task.stopped or not (is_wanted and has_room and "dice" in scores):
+    is_due = not (task.trains or task.stopped)
+    if not (is_due and is_wanted and has_room and "dice" in scores):
         return scores
     single = scores.single
     names = list(zip(single.cases, single.patients, strict=True))

@@ -258,3 +258,12 @@ def test_only_a_model_of_several_channels_is_said_to_do_without_one(channels):
     text = " ".join(missing_channels(runs.result(network=network), [], []))
 
     assert bool(text) == ("not known" in text) == (len(channels) > 1)
+
+
+def test_if_only_the_last_model_was_scored_without_a_channel_all_of_its_sites_count(tmp_path):
+    network = Network(name="SegResNet", aggregation="FedAvg", modalities=("ct", "pet"), may_lack_channels=True)
+    records = runs.records()
+    records[-2].metrics["without_pet"] = Mean(sum=1.2, count=6)
+    records[-1].metrics["without_pet"] = Mean(sum=1.2, count=2)
+
+    assert "0.300 without pet" in Page(runs.write(tmp_path, runs.result(network=network), records)).text
