@@ -131,3 +131,34 @@ def test_predict_changes_to_the_cpu_when_the_card_is_full(cuda, tmp_path):
 
     assert printed.count("too little free memory") == 1
     assert "wrote 2 of 2" in printed
+
+
+FOR_SEVERAL_GPUS = """
+import os, torch, fedward
+
+model = torch.nn.Linear(2, 1)
+federation = fedward.connect(model)
+device = torch.device("{device}", int(os.environ["LOCAL_RANK"]))
+torch.get_device_module(device).set_device(device)
+torch.distributed.init_process_group()
+assert torch.distributed.get_world_size() == 1
+parallel = torch.nn.parallel.DistributedDataParallel(model.to(device))
+for task in federation:
+    task.load(model)
+    loss = parallel(torch.ones(1, 2, device=device)).square().sum()
+    loss.backward()
+    torch.optim.SGD(model.parameters(), lr=0.1).step()
+    task.submit(model, samples=1, metrics={{"loss": loss.item()}})
+"""
+
+
+def test_a_program_for_several_gpus_runs_at_a_site_with_one(device, tmp_path):
+    program = tmp_path / "program/train.py"
+    program.parent.mkdir()
+    program.write_text(FOR_SEVERAL_GPUS.format(device=device.type))
+    data = models.organ_dataset(tmp_path / "north")
+    options = [f"--site=north={data}", "--rounds=1", "--set=model.script.processes=4", f"--out={tmp_path}/out"]
+
+    python("-m", "fedward_cli.main", "run", program, *options, FEDWARD_PROCESSES="1")
+
+    assert read_result(tmp_path / "out").state == "Completed"
