@@ -100,4 +100,6 @@ class FittedInferer:
             logits[inside] = found[0]
             results.append(logits)
         stacked = torch.stack(results)
-        return MetaTensor(stacked).copy_meta_from(images) if isinstance(images, MetaTensor) else stacked
+        if isinstance(images, MetaTensor):
+            stacked = MetaTensor(stacked).copy_meta_from(images)  # type: ignore[no-untyped-call]
+        return stacked
