@@ -94,7 +94,8 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
         answer.obstacles.append(f"the copies are not listed: {error}")
         return answer
     without_cohort = [state for state in all_states if state.job_uid not in found["cohorts"]]
-    datasets = set(found["jobs"].values()) | {state.dataset for state in without_cohort if state.dataset in only}
+    with_patient = set(found["jobs"].values())
+    datasets = with_patient | {state.dataset for state in without_cohort if state.dataset in only}
     _check_choice(datasets, only, "data set", erase=erase)
     # Nothing records whom a job without a cohort has read, so it counts as having read its whole data set.
     suspected = [state for state in without_cohort if state.dataset in datasets]
@@ -116,6 +117,11 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
         _still_running(state, has_cohort=state not in suspected, has_left=state.job_uid in departed)
         for state in states
         if not state.has_ended
+    ]
+    unmatched = datasets.intersection(found["cohorts"].values()) - with_patient
+    answer.obstacles += [
+        f"no cohort of the data set {dataset} has this name; if it is misspelt, the patient's other copies remain"
+        for dataset in sorted(unmatched)
     ]
     if not only:
         answer.obstacles += [_undecided(state) for state in without_cohort if state not in suspected]

@@ -46,7 +46,7 @@ def copies_of(
 ) -> dict[str, Any]:
     """Return path and content of each copy of a patient, their jobs with the data sets, and unsearchable folders.
 
-    The answer also lists all jobs that have a cohort. Any other job may have read the patient.
+    The answer also gives the data set of each job that has a cohort. Any other job may have read the patient.
 
     Args:
         state: the gateway's folder.
@@ -80,7 +80,7 @@ def copies_of(
     return {
         "copies": found,
         "jobs": holders,
-        "cohorts": [uid for uid in by_uid if store.cohort(uid).members],
+        "cohorts": {uid: each.dataset for uid, each in by_uid.items() if store.cohort(uid).members},
         "unreadable": list_models(state / "models").unreadable,
     }
 

@@ -131,6 +131,21 @@ def test_naming_the_data_set_deletes_a_volume_unless_its_cohort_lacks_the_patien
     assert (pod / "deleted").exists() != has_cohort
 
 
+def test_deleting_the_volume_of_a_job_without_a_cohort_does_not_make_a_misspelt_name_succeed(pod, command):
+    store = CohortStore(pod / "state")
+    job = JobIdentity(name="earlier", namespace="research", uid="uid-00001")
+    store.write_record(CohortRecord(job=job, dataset="brats", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
+    member = Member(pseudonym(KEY, "P01_a"), pseudonym(KEY, "P01"), "training", label="a" * 16)
+    store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
+    status = {"conditions": [{"type": "Completed", "status": "True"}]}
+    answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()) | {"status": status})
+    answer(pod, "jobs.batch,persistentvolumeclaims", {"metadata": {"labels": {"fedward.io/site-job": "brain-1"}}})
+    (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
+
+    assert "misspelt" in command("audit", "patient", "P1", "--erase", "--only=brats", code=1).out
+    command("audit", "patient", "P01", "--erase", "--only=brats")
+
+
 @pytest.mark.parametrize(("verdict", "said"), [("PolicyAllows", "also deletes"), ("Declined", "site-job=brain-1")])
 def test_a_second_decline_does_not_claim_to_delete_the_volume(verdict, said):
     status = {"conditions": [{"type": "Admitted", "reason": verdict}]}
