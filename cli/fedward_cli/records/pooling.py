@@ -188,7 +188,10 @@ class Pool:
         gains = [gain for part in parts if _is_usable(gain := part.summaries.gains.get(name, Moments()))]
         if metric == AUC and len(gains) > 1:
             metric += OF_SITES
-        return self._score(site, metric, label, statistic="gain", **_estimated(sum(gains, Moments()), UNLIMITED))
+        by_site = {each: part.summaries.gains.get(name, Moments()) for each, part in self._sites.items()}
+        lacking = () if site else tuple(each for each, own in by_site.items() if not _is_usable(own))
+        estimate = _estimated(sum(gains, Moments()), UNLIMITED)
+        return self._score(site, metric, label, statistic="gain", mean_without=lacking, **estimate)
 
     def _classification(self, site: str, parts: Sequence[SiteEvaluation]) -> Iterator[Score]:
         of_classes: list[Score] = []

@@ -195,6 +195,13 @@ def test_a_regions_figure_says_if_it_is_not_the_mean_of_all_patients(tmp_path):
     assert not any("leave out" in each.detail for each in result.problems)
 
 
+def test_a_gain_over_training_alone_names_the_site_that_it_lacks(tmp_path):
+    tests = {"north": per_case([0, 0.1, 0.2], dice=[0.7, 0.8, 0.9]), "south": per_case(dice=[0.1, 0.2, 0.3])}
+    result = ended(tmp_path, {}, tests, evaluation={"trainAlone": True})
+    gains = {each.site: each.mean_without for each in result.scores if each.statistic == "gain"}
+    assert gains == {"": ("south",), "north": ()}
+
+
 def test_a_site_with_one_class_is_pooled_but_not_compared_with_training_alone(tmp_path):
     tests = {"north": classified(*predictions(9, 9, 0)), "south": classified(*predictions(0, 9, 0))}
     for site, names in (("north", ("accuracy", "auc")), ("south", ("accuracy",))):
