@@ -11,6 +11,7 @@ from fedward_cli.study.subject import Subject
 from fedward_protocol.datasets.opt_outs import FILE as OPT_OUT_FILE
 from fedward_protocol.kept_models import DEFAULT_KEEP
 from fedward_protocol.plan import Study
+from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import shared_noise
 from fedward_protocol.privacy.loss import Loss
 
@@ -68,6 +69,8 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
 
 def _recipients(account: Account) -> Iterator[str]:
     sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
+    if account.sends_updates and sends_profiles(account.plan):
+        sent.append("averages of your scans that stay in the model")
     if account.sends_scores:
         groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""
         sent.append(f"how well the model does on your patients (scores{groups})")
@@ -110,7 +113,7 @@ def _worst_case(account: Account) -> Iterator[str]:
     if account.sends_scores and account.held_out is None:
         yield "The scores also show exactly how many scored patients have each finding. Comparing two jobs can"
         yield "therefore reveal the diagnosis of a patient who withdrew in between."
-        yield "Your policy can refuse such jobs (maxEpsilon)."
+        yield "Your policy can require noise in scores (maxEpsilon)."
     if account.share == "statistics":
         yield "The statistics are exact, and their changes can show a diagnosis."
     yield "Numbers of cases are exact, and can show that somebody has joined or withdrawn."
@@ -140,9 +143,11 @@ def _undoing(account: Account) -> Iterator[str]:
         yield f"If a patient withdraws, your staff list them in {OPT_OUT_FILE}."
         if account.is_foreign:
             yield "The researcher's program could ignore that list and keep copies. To delete those, stop the job."
+            yield "Your staff must then erase Fedward's own records of the patient."
         else:
             yield "The job stops using them from its next round of training."
             yield "One command erases Fedward's copies of their scans, name and results, but not your data set."
+            yield "It can finish only once the job has ended."
     yield "Nothing that was sent can be recalled, and a withdrawal does not change a model that has been trained."
 
 

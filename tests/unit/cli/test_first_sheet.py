@@ -54,6 +54,14 @@ def test_the_sheet_admits_exact_counts_of_classes_for_the_jobs_that_the_strictes
     assert ("Comparing two jobs" in worst) == ("ScoreNoiseRequired" in refusals) == is_exact
 
 
+@pytest.mark.parametrize("has_profiles", [False, True])
+def test_both_sheets_name_the_profiles_that_a_job_sends(has_profiles):
+    plan = head()
+    training = plan.training.model_copy(update={"prediction_checks": has_profiles})
+    sheets = as_html([review(subject(plan.model_copy(update={"training": training}), digest="a" * 64))])
+    assert ["stay in the model" in each for each in sheets.split("Signature")] == [has_profiles] * 2
+
+
 def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
     # The odds grow by e = 2.718, which is 73.11 %, and for a changed diagnosis by about e^2.15.
     noise = dict(review(subject(private(1))).for_patients)["Noise"]
