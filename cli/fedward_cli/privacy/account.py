@@ -26,6 +26,7 @@ class Account:
         whole_site: through the updates, by the gateway's noise.
         training: of a training patient, by the trainer's noise.
         held_out: of a validation or test patient.
+        has_open_network: a network policy allows pods with patient data more than the gateway.
     """
 
     plan: Plan
@@ -36,6 +37,12 @@ class Account:
     whole_site: Loss | None
     training: Loss | None
     held_out: Loss | None
+    has_open_network: bool = False
+
+    @property
+    def may_bypass_gateway(self) -> bool:
+        """Whether data can leave without filter or record. Fedward's own programs connect only to the gateway."""
+        return self.is_foreign and self.has_open_network
 
     @property
     def sends_updates(self) -> bool:
@@ -67,7 +74,7 @@ class Account:
 
     @property
     def protects_site(self) -> bool:
-        return self.whole_site is not None and self.whole_site.is_meaningful
+        return self.whole_site is not None and self.whole_site.is_meaningful and not self.may_bypass_gateway
 
     @property
     def protects_training(self) -> bool:
@@ -79,7 +86,13 @@ class Account:
 
 
 def account_of(
-    plan: Plan, site: str, policy: SitePolicySpec | None, *, image: str | None = None, patients: int | None = None
+    plan: Plan,
+    site: str,
+    policy: SitePolicySpec | None,
+    *,
+    image: str | None = None,
+    patients: int | None = None,
+    has_open_network: bool = False,
 ) -> Account:
     """Return the account of a job.
 
@@ -89,6 +102,7 @@ def account_of(
         policy: with the terms of the job's data set; without one, only the job's own protection counts.
         image: the researcher's, if the job names one.
         patients: of the whole data set, if they were counted.
+        has_open_network: the site reports a network policy that opens its pods.
     """
     allowance = allowance_of(plan, site, policy)
     dataset = policy.dataset(plan.data.dataset) if policy else None
@@ -106,6 +120,7 @@ def account_of(
         whole_site=whole_site,
         training=training,
         held_out=held_out_loss(plan),
+        has_open_network=has_open_network,
     )
 
 

@@ -15,6 +15,11 @@ _SHARED = {"counts": "the data set's daily count", "statistics": "the data set's
 
 def guarantee(account: Account) -> str:
     """Return one sentence with all that is guaranteed, and all that is not."""
+    if account.may_bypass_gateway:
+        return (
+            "This job runs foreign code that may send data past your gateway, so nothing limits what it reveals about "
+            "a patient, even images and names."
+        )
     bounded = _joined([f"what {each}" for each in _bounded(account)])
     unbounded = f"nothing limits what {_joined(list(_unbounded(account)))} reveal"
     if account.is_foreign:
@@ -63,6 +68,8 @@ def _unbounded(account: Account) -> Iterator[str]:
 
 def privacy_loss(account: Account) -> list[str]:
     """Return the ε of each group of patients, or that it has none."""
+    if account.may_bypass_gateway:
+        return ["not bounded, because no filter or budget covers what is sent past your gateway"]
     parts = []
     if loss := account.whole_site:
         budget = account.privacy.budget

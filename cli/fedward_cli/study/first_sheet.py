@@ -92,10 +92,17 @@ def _recipients(account: Account) -> Iterator[str]:
         yield "No scans or names are sent."
 
 
+def _worst_case_of_foreign_code(account: Account) -> Iterator[str]:
+    yield "The researcher's own program runs on your data. Its author could hide scans, names and diagnoses in what"
+    yield "is sent, and Fedward would not notice."
+    if account.may_bypass_gateway:
+        yield "A rule of your network may also let it send them elsewhere, without any record."
+    yield "Have the program read before you sign."
+
+
 def _worst_case(account: Account) -> Iterator[str]:
     if account.is_foreign:
-        yield "The researcher's own program runs on your data. Its author could hide scans, names and diagnoses in what"
-        yield "is sent, and Fedward would not notice. Have the program read before you sign."
+        yield from _worst_case_of_foreign_code(account)
         return
     if _has_exposed_updates(account):
         yield "Whoever gets updates or the model could find out that a patient took part, and their diagnosis."
@@ -154,7 +161,9 @@ def _undoing(account: Account) -> Iterator[str]:
 def _noise(account: Account) -> Iterator[str]:
     losses = _protections(account)
     if not losses:
-        if account.is_foreign and (account.training or account.held_out):
+        if account.may_bypass_gateway:
+            yield "No random noise covers what the researcher's program sends elsewhere."
+        elif account.is_foreign and (account.training or account.held_out):
             yield "The researcher's program claims to hide single patients by random noise, which Fedward cannot check."
         elif account.training or account.held_out or account.whole_site:
             yield "Random noise is added, but is not known to be enough to hide a single patient."

@@ -60,7 +60,14 @@ class Review:
 def review(subject: Subject) -> Review:
     plan = subject.plan
     patients = subject.inspected.patients if subject.inspected else None
-    account = account_of(plan, subject.site, subject.policy, image=subject.image, patients=patients)
+    account = account_of(
+        plan,
+        subject.site,
+        subject.policy,
+        image=subject.image,
+        patients=patients,
+        has_open_network=bool(subject.open_network),
+    )
     lists = {"Other sites": [site for site in plan.sites if site != subject.site]}
     facts = {
         "Asked by": f'the group "{plan.job.namespace}" of the federation {plan.federation}',
@@ -97,6 +104,8 @@ def review(subject: Subject) -> Review:
 def _open_points(subject: Subject, account: Account, warnings: int) -> Iterator[str]:
     if subject.objection:
         yield "Your policy rejects this job, so it will not run."
+    if account.may_bypass_gateway:
+        yield "Ask your IT staff to close the network for this program, or to show that nothing can leave through it."
     yield from _gaps_in_statement(subject.plan)
     yield from budgets.unlimited_sums(subject, account)
     if warnings:
@@ -122,6 +131,8 @@ def _differences(compared: Comparison) -> str:
 
 
 def _stays(account: Account) -> str:
+    if account.may_bypass_gateway:
+        return "Anything else that the foreign code sends past your gateway. Every site receives the model."
     unless = ", unless the foreign code hides them in the above" if account.is_foreign else ""
     return f"{_NEVER_LEAVES}{unless}. Every site receives the model."
 
@@ -195,7 +206,7 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
     plan = subject.plan
     if subject.objection:
         yield f"Your policy rejects this job: {subject.objection}."
-    yield from claims.risks(account)
+    yield from _risks(subject, account)
     yield from claims.large_epsilons(account)
     yield from budgets.unlimited_sums(subject, account)
     if compared and compared.weakenings:
@@ -216,6 +227,17 @@ def _warnings(subject: Subject, account: Account, compared: Comparison | None) -
     if account.sends_updates:
         yield from _warnings_about_learning(subject, account)
     yield from _gaps_in_statement(plan)
+
+
+def _risks(subject: Subject, account: Account) -> Iterator[str]:
+    if account.may_bypass_gateway:
+        yield f"Foreign code may send scans past your gateway and its audit log: {subject.open_network}."
+    yield from claims.risks(account)
+    if account.is_foreign and subject.is_network_unknown:
+        yield (
+            "It is not known here whether a network policy lets the foreign code send scans past your gateway. "
+            "If one does, no limit on this page holds. Check with fedward doctor."
+        )
 
 
 def _warnings_about_learning(subject: Subject, account: Account) -> Iterator[str]:

@@ -24,6 +24,7 @@ from fedward_cli.local.processes import check_trainer_installed
 from fedward_operator import conditions, reasons
 from fedward_operator.api.job import ModelSource, Resources, SiteJobSpec
 from fedward_operator.api.policy import InspectedDataset, SitePolicySpec
+from fedward_operator.site import isolation
 from fedward_operator.site.admission import approval_digest, violates_privacy
 from fedward_operator.site.terms import find_refusal
 from fedward_operator.site.views import view_site_job
@@ -44,6 +45,8 @@ class Subject:
         approved_before: the other jobs on this data set that the hospital has approved.
         traffic: as in `fedward plan`; empty if the model's size is not known.
         parameters: that the job trains; None if the model's size is not known.
+        open_network: which network policies open the site's pods, whether or not the hospital has accepted them yet.
+        is_network_unknown: the job is at a hospital whose report on its network policies is missing.
     """
 
     plan: Plan
@@ -59,6 +62,8 @@ class Subject:
     approved_before: tuple[SiteJobSpec, ...] = ()
     traffic: tuple[tuple[str, str], ...] = ()
     parameters: int | None = None
+    open_network: str | None = None
+    is_network_unknown: bool = False
 
 
 def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
@@ -75,7 +80,7 @@ def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
         raise ClusterError(f"{found['metadata']['name']}: {explain_unreadable(error)}") from error
     if plan.digest().hex() != spec.plan_digest:
         raise ClusterError(f"{found['metadata']['name']}: its plan is not the one that its digest names; decline it")
-    policy, inspected = _read_policy(namespace, spec.dataset, run)
+    policy, inspected, isolated = _read_policy(namespace, spec.dataset, run)
     admitted = conditions.find((found.get("status") or {}).get("conditions") or (), "Admitted") or {}
     is_rejected = admitted.get("status") == "False" and find_refusal(view_site_job(found)) is None
     return Subject(
@@ -90,6 +95,8 @@ def of_site_job(found: Object, run: Kubectl = kubectl) -> Subject:
         inspected=inspected,
         spent=_read_spent(namespace, spec.dataset, policy),
         approved_before=tuple(_approved_before(found, run)),
+        open_network=isolated["message"] if isolated and isolated["status"] == "False" else None,
+        is_network_unknown=isolated is None,
     )
 
 
@@ -163,14 +170,19 @@ def _state(found: Object, spec: SiteJobSpec, admitted: Mapping[str, Any]) -> str
     return states.get(admitted.get("status", ""), "not decided yet")
 
 
-def _read_policy(namespace: str, dataset: str, run: Kubectl) -> tuple[SitePolicySpec | None, InspectedDataset | None]:
+def _read_policy(
+    namespace: str, dataset: str, run: Kubectl
+) -> tuple[SitePolicySpec | None, InspectedDataset | None, Mapping[str, Any] | None]:
+    """Return the policy for a data set, that data set's last inspection, and the condition Isolated."""
     try:
         (found,) = listed(run, "sitepolicies.fedward.io", *within(namespace))
         policy = SitePolicySpec.model_validate(found["spec"]).for_dataset(dataset)
-        results = map(InspectedDataset.model_validate, (found.get("status") or {}).get("datasets") or ())
-        return policy, next((each for each in results if each.name == dataset), None)
+        status = found.get("status") or {}
+        results = map(InspectedDataset.model_validate, status.get("datasets") or ())
+        isolated = conditions.find(status.get("conditions") or (), isolation.CONDITION)
+        return policy, next((each for each in results if each.name == dataset), None), isolated
     except (ForbiddenError, ValueError):  # also for none, or several
-        return None, None
+        return None, None, None
 
 
 def _read_spent(namespace: str, dataset: str, policy: SitePolicySpec | None) -> gateway.Spent | None:
