@@ -64,6 +64,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     if out and (resumed := with_stored_choices(job, out)):
         return resumed
     given = _planned_fields(job.job)
+    has_effort = job.job.spec.model.auto.effort is not None
     found = survey_sites(job, say)
     for site, folder in job.data_folders().items():
         if site not in found.statistics:
@@ -80,11 +81,12 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         configured,
         limited,
         found.statistics,
-        has_gpu=bool(cards),
         starts_from_resnet=initial == RESNET_UNET,
         earlier=job.earlier,
     )
     try:
+        is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
+        complete = partial(complete, has_gpu=is_full)
         explicit, choices = complete()
         if out and (missing := _missing_weights(job.job, explicit, say)):
             is_mobilenet = _is_mobilenet(explicit)
@@ -101,7 +103,22 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         raise InputError(*(f"{job.path}: {finding}" for finding in error.findings)) from error
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     completed = _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
-    return replace(completed, inherited=inherited_fields(choices))
+    return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
+
+
+def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
+    """Return whether the effort `full` gives a plan. A small card must not fail a command that works without one.
+
+    Raises:
+        UnresolvableError: the effort `quick` gives none either.
+    """
+    try:
+        complete(has_gpu=True)
+    except UnresolvableError as error:
+        complete(has_gpu=False)
+        say(f"warning: the effort is quick, because full is not possible here: {'; '.join(map(str, error.findings))}")
+        return False
+    return True
 
 
 def _with_findings_as_targets(job: JobFile, found: SiteData, say: Callable[[str], None]) -> JobFile:

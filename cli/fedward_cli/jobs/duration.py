@@ -15,7 +15,7 @@ _SHORT_S = 600
 
 def announce_duration(job: JobFile, plan: Plan, say: Callable[[str], None]) -> None:
     """Show the duration of a new automatic job whose effort was chosen because there is a GPU."""
-    if job.configuration is None or job.site_data is None or job.configuration.given["model"]["auto"].get("effort"):
+    if not job.is_full_by_default or job.site_data is None:
         return
     cards = machine.with_room(machine.gpus(), len(plan.sites))
     cases = [job.site_data.statistics[site].cases for site in plan.training_sites]

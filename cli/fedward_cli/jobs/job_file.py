@@ -66,6 +66,7 @@ class JobFile:
         earlier: what is known about the weights of `model.initial`.
         inherited: the fields that the job has taken from that model.
         as_in_0_3: the job with only the classes of that model, as in the runs that version 0.3 began.
+        is_full_by_default: this command has just chosen the effort `full`, because the machine has a GPU.
     """
 
     path: Path
@@ -79,6 +80,7 @@ class JobFile:
     earlier: EarlierModel | None = None
     inherited: tuple[str, ...] = ()
     as_in_0_3: FederatedJob | None = None
+    is_full_by_default: bool = False
 
     @property
     def needs_hub(self) -> bool:

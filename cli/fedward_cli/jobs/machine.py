@@ -32,6 +32,8 @@ _CONTEXT_NBYTES = 2**29
 """The allowance for what CUDA itself takes of a card in each process."""
 _SHARE_UNIT_NBYTES = 2**28
 """A site's share of a card is a multiple of this, so that small changes of the free memory rarely change a plan."""
+_LEAST_SHARE_NBYTES = 2**29
+"""With less, even the effort `quick` gets smaller batches than it has on a CPU."""
 _MODELS_A_ROUND = 4
 """The most that the aggregator needs free to accept an update: the update, the next model and two moments."""
 _RECORDS_NBYTES = 2**20
@@ -99,7 +101,7 @@ def memory_share(cards: Sequence[Gpu], nsites: int) -> int:
 def with_room(cards: Sequence[Gpu], nsites: int) -> list[Gpu]:
     """Leave out the fullest cards until each site has a share. The result is empty if the sites do not fit."""
     left = list(cards)
-    while left and not memory_share(left, nsites):
+    while left and memory_share(left, nsites) < _LEAST_SHARE_NBYTES:
         left.remove(min(left, key=lambda card: card.nbytes))
     return left
 

@@ -5,11 +5,13 @@ import socket
 
 import numpy as np
 import pytest
+from PIL import Image
 from tests.unit.cli import trained_models as models
 from tests.unit.cli.test_automatic import start
 from tests.unit.imaging.survey import sites
 from tests.unit.node.trainer import program_agent as agent
 
+from fedward_cli.errors import InputError
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.automatic import configure_job, sourceless_spec
 from fedward_cli.jobs.duration import announce_duration
@@ -47,6 +49,7 @@ def install_cards(monkeypatch):
         ([GIB // 2, 8 * GIB], None, "1", False),
         ([0], None, "", True),
         ([GIB // 2], None, "", True),
+        ([7 * GIB // 8], "quick", "", True),
     ],
 )
 def test_only_a_usable_card_selects_the_long_training(free, effort, visible, warns, install_cards, tmp_path):
@@ -64,6 +67,30 @@ def test_only_a_usable_card_selects_the_long_training(free, effort, visible, war
     assert ["5 hours" in line and "--effort quick" in line for line in lines] == [True] * is_full
     assert machine.visible_gpus(plan) == {"north": visible}
     assert bool(machine.gpu_warning() or machine.gpu_shortage(plan)) == warns
+
+
+@pytest.mark.torch
+def test_a_card_that_is_too_small_for_full_gets_quick_unless_full_was_asked_for(install_cards, tmp_path):
+    install_cards([GIB])
+    for number, pixels in enumerate(np.random.default_rng(0).integers(256, size=(20, 32, 32), dtype=np.uint8)):
+        folder = tmp_path / ("benign", "malignant")[number % 2]
+        folder.mkdir(exist_ok=True)
+        Image.fromarray(pixels).save(folder / f"case{number}.png")
+    lines = []
+
+    def configure(*settings):
+        given = load_job(
+            None,
+            ["model.task=classification", "data.targets=[{name: class}]", *settings],
+            {"north": tmp_path},
+            spec=sourceless_spec(),
+        )
+        return configure_job(given, lines.append)
+
+    assert configure().job.spec == configure("model.auto.effort=quick").job.spec
+    assert sum("the effort is quick" in line for line in lines) == 1
+    with pytest.raises(InputError, match="fits the memory"):
+        configure("model.auto.effort=full")
 
 
 def test_each_site_leaves_room_for_its_cuda_context():
