@@ -76,10 +76,11 @@ def _count_gaps(slices: NDArray[np.bool_]) -> int:
     before_gaps = np.flatnonzero(np.diff(drawn) > 1)
     if _usual_run(drawn) > _LONGEST_RUN:
         return 0
-    cuts = sum(_show_one_structure(slices[drawn[index]], slices[drawn[index + 1]]) for index in before_gaps)
+    cuts = sum(show_one_structure(slices[drawn[index]], slices[drawn[index + 1]]) for index in before_gaps)
     return cuts if 2 * cuts > len(before_gaps) else 0
 
 
-def _show_one_structure(one: NDArray[np.bool_], other: NDArray[np.bool_]) -> bool:
+def show_one_structure(one: NDArray[np.bool_], other: NDArray[np.bool_]) -> bool:
+    """Return whether the masks of two slices lie above each other."""
     smaller = min(int(one.sum()), int(other.sum()))
     return int((one & other).sum()) >= max(_FEWEST_VOXELS, _LEAST_OVERLAP * smaller)

@@ -77,7 +77,7 @@ def _scores(split: SplitScores, result: Result, *, in_detail: bool) -> Iterator[
     if split.unscored:
         yield f"  {split.unscored}"
     if gains := split.worth_joining():
-        yield "compared with training alone, on the same test patients"
+        yield "compared with training alone, on the same test patients and for as many steps as each site takes here"
         yield from _indented(gains)
 
 

@@ -2,7 +2,7 @@
 
 Nobody draws an empty slice, yet a model must learn what lies beyond an organ. So the annotator's rhythm is continued:
 if every third slice is drawn, every third slice beyond the last one counts as background. Organ and background then
-have the same proportion as in a complete mask, which keeps both the training and the Dice free of bias.
+have about the same proportion as in a complete mask, both in training and in the Dice.
 """
 
 from __future__ import annotations
@@ -10,12 +10,16 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.slice_gaps import drawing_axis, slices_with
+from fedward_imaging.slice_gaps import drawing_axis, show_one_structure, slices_with
+
+_FAR_APART = 4
+"""Drawn slices show separate structures if they are over so many usual distances apart, and do not overlap."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,16 +53,39 @@ def find_drawn_slices(mask: NDArray[np.bool_], spacing: Sequence[float]) -> Draw
     drawn = np.flatnonzero(is_known).tolist()
     if not drawn:
         return DrawnSlices(axis, is_known)
-    steps = np.diff(drawn)
+    slices = np.moveaxis(mask, axis, 0)
+    structures = _structures(slices, drawn)
+    steps = np.concatenate([np.diff(each) for each in structures])
     has_gaps = bool((steps > 1).any())
-    usual = round(float(np.median(steps))) if has_gaps else 1
-    for end, direction in ((drawn[0], -1), (drawn[-1], 1)):
-        # Without a rhythm, the structure may go on for as far as it is wide in its last slice.
-        margin = int(steps.max()) if has_gaps else _width_in_slices(mask.take(end, axis), spacing, axis)
-        is_known[end::direction][margin::usual] = True
+    usual = round(float(steps.mean())) if has_gaps else 1
+
+    def margin(structure: list[int], end: int) -> int:
+        return int(steps.max()) if has_gaps else _margin_without_gaps(slices[structure], end, spacing, axis)
+
+    is_known[drawn[0] :: -1][margin(structures[0], 0) :: usual] = True
+    is_known[drawn[-1] :][margin(structures[-1], -1) :: usual] = True
+    for lower, upper in pairwise(structures):
+        is_known[lower[-1] + margin(lower, -1) : max(0, upper[0] - margin(upper, 0) + 1) : usual] = True
     return DrawnSlices(axis, is_known, has_gaps)
 
 
-def _width_in_slices(section: NDArray[np.bool_], spacing: Sequence[float], axis: int) -> int:
-    area = np.count_nonzero(section) * math.prod(spacing) / spacing[axis]
-    return math.ceil(2 * math.sqrt(area / math.pi) / spacing[axis])
+def _structures(slices: NDArray[np.bool_], drawn: list[int]) -> list[list[int]]:
+    """Divide the drawn slices where a gap lies between two lesions, and not within one."""
+    structures = [drawn[:1]]
+    far = _FAR_APART * np.median(np.diff(drawn)) if len(drawn) > 1 else 0
+    for lower, upper in pairwise(drawn):
+        if upper - lower > far and not show_one_structure(slices[lower], slices[upper]):
+            structures.append([])
+        structures[-1].append(upper)
+    return structures
+
+
+def _margin_without_gaps(slices: NDArray[np.bool_], end: int, spacing: Sequence[float], axis: int) -> int:
+    """Return how many slices from a structure's end the background begins.
+
+    A structure that has tapered off ends there. Any other may go on for as far as it is wide.
+    """
+    areas = slices.sum(axis=(1, 2)) * math.prod(spacing) / spacing[axis]
+    if 2 * areas[end] <= areas.max():
+        return 1
+    return math.ceil(2 * math.sqrt(areas[end] / math.pi) / spacing[axis])

@@ -38,7 +38,7 @@ def notices(folder):
     ("drawn", "known"),
     [
         (THIRDS, range(0, 30, 3)),
-        ((10, 12, 14, 20), [0, 2, 4, 10, 12, 14, 20, 26, 28]),
+        ((10, 12, 14, 20), [1, 4, 10, 12, 14, 20, 26, 29]),
         ((15,), [*range(9), 15, *range(22, 30)]),  # a circle of 36 voxels is 7 wide
         ((), []),
     ],
@@ -51,6 +51,25 @@ def test_the_rhythm_of_the_drawn_slices_goes_on_beyond_the_organ(tmp_path, axis,
     is_known = ~np.isin(np.moveaxis(scan.labels, axis, 0), list(scan.legend["ignore"]))
     assert np.flatnonzero(is_known.any(axis=(1, 2))).tolist() == list(known)
     assert np.array_equal(scan.labels == 1, organ(drawn, axis))
+
+
+def known_slices(root, mask):
+    folder = find_cases(sparse_site(root, mask, names=["case"]))
+    return np.flatnonzero(read_case(folder, folder.cases[0], folder.channels).slices.is_known).tolist()
+
+
+def test_the_rhythm_goes_on_between_two_distant_lesions(tmp_path):
+    mask = organ((2, 4, 6))
+    mask[11:15, 11:15, 20:25:2] = 1
+
+    assert known_slices(tmp_path, mask) == list(range(0, 30, 2))
+
+
+def test_a_complete_mask_that_tapers_off_is_known_throughout(tmp_path):
+    mask = organ(range(10, 18))
+    mask[5:9, 5:9, [9, 18]] = 1
+
+    assert known_slices(tmp_path, mask) == list(range(30))
 
 
 def test_the_proposed_line_ends_the_warning_and_gives_the_statistics_of_complete_masks(tmp_path):
