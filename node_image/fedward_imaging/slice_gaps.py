@@ -37,6 +37,14 @@ def skipped_slices_axis(mask: NDArray[np.bool_]) -> int | None:
     return gaps.index(max(gaps)) if max(gaps) >= _FEWEST_GAPS else None
 
 
+def has_skipped_slices(mask: NDArray[np.bool_], is_ignored: NDArray[np.bool_]) -> bool:
+    """Return whether a mask has such gaps in slices that would be learnt as background, and not in ignored ones."""
+    if skipped_slices_axis(mask) is None:
+        return False
+    known = np.ix_(*(slices_with(~is_ignored, axis) for axis in range(3)))
+    return skipped_slices_axis((mask | is_ignored)[known]) is not None
+
+
 def slicing_axis(spacing: Sequence[float]) -> int:
     """Return the axis along which a volume was probably sliced: its spacing stands out, or else it is the last."""
     return max(reversed(range(3)), key=lambda axis: round(abs(spacing[axis] - sorted(spacing)[1]), 2))

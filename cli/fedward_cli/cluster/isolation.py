@@ -27,7 +27,7 @@ def check_network_policies(operator: Object, policy: Object, run: Kubectl) -> It
     if conditions.find((policy.get("status") or {}).get("conditions") or (), CONDITION):
         return
     gateway = next(iter(_option(operator, "--gateway")), "fedward-gateway:8443")  # early 0.1 writes it otherwise
-    template = next(map(json.loads, _option(operator, "--pod-template")), {})
+    template: Object = next(map(json.loads, _option(operator, "--pod-template")), {})
     isolation = Isolation(gateway, _option(operator, "--accept-network-policy"), template)
     items = listed(run, _STANDARD, "--namespace", policy["metadata"]["namespace"])
     openings = isolation.openings(map(view_network_policy, items), isolation.planned_pods(policy["spec"]))

@@ -13,7 +13,7 @@ from fedward_imaging.boxes import Box
 from fedward_imaging.components import components
 from fedward_imaging.datasets.cases import IGNORE
 from fedward_imaging.datasets.voxels.scans import Scan
-from fedward_imaging.slice_gaps import skipped_slices_axis
+from fedward_imaging.slice_gaps import has_skipped_slices
 
 _RIM = 3
 """Voxels around a label with which it is compared."""
@@ -61,14 +61,9 @@ def measure_drawing(scan: Scan, values: Sequence[int], box: Box, blanks: Sequenc
     rim = ndimage.maximum_filter(mask, 2 * _RIM + 1) & ~mask & ~is_ignored
     is_measurable = voxels >= _FEWEST_VOXELS and rim.any()
     samples = [(_some(channel[box][mask]), _some(channel[box][rim])) for channel in scan.image if is_measurable]
-    if scan.slices:
-        axis = scan.slices.axis
-        skips_slices = skipped_slices_axis(mask.compress(scan.slices.is_known[box[axis]], axis)) is not None
-    else:
-        skips_slices = all(skipped_slices_axis(each) is not None for each in (mask, mask | is_ignored))
     return Drawing(
         blank_share=in_blanks / voxels,
-        skips_slices=skips_slices,
+        skips_slices=has_skipped_slices(mask, is_ignored),
         is_outline=_is_outline(mask, scan.labels[box]),
         medians=tuple(float(inside[len(inside) // 2]) for inside, _ in samples),
         contrasts=tuple(_chance_of_brighter(inside, around) for inside, around in samples),

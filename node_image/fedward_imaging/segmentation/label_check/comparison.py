@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 
 from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, spread_voxels
 from fedward_imaging.segmentation.inference import Segmentation
-from fedward_imaging.slice_gaps import skipped_slices_axis, slicing_axis
+from fedward_imaging.slice_gaps import has_skipped_slices, slicing_axis
 from fedward_protocol.label_check.evidence import Cause
 
 Floats: TypeAlias = NDArray[np.float64]
@@ -105,8 +105,7 @@ def compare(
         trials[repair] = _trial(dice, overlaps.dice(overlaps.table(repair)), is_drawn)
     for repair, after, is_changed in overlaps.swaps():
         trials[repair] = _trial(dice, after, is_changed)
-    is_marked = (parts == INSIDE).any(axis=1) | (parts == UNKNOWN).all(axis=1)
-    has_gaps = skipped_slices_axis(is_marked[truth]) is not None
+    has_gaps = has_skipped_slices((parts == INSIDE).any(axis=1)[truth], (parts == UNKNOWN).all(axis=1)[truth])
     return Comparison(overlaps.drawn, overlaps.predicted, dice, np.nan_to_num(confidence), trials, has_gaps)
 
 

@@ -7,7 +7,9 @@ from tests.unit.imaging.segmentation.factories import a_plan, constant_network
 from tests.unit.imaging.survey.sites import describe, site
 
 from fedward_imaging.datasets.dataset import find_cases, read_case
-from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, load_cases
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, load_cases, original_parts
+from fedward_imaging.segmentation.inference import Segmentation
+from fedward_imaging.segmentation.label_check.comparison import compare
 from fedward_imaging.segmentation.losses import compute_loss
 from fedward_imaging.segmentation.transforms import Crops
 from fedward_imaging.segmentation.validation import score_case
@@ -139,3 +141,13 @@ def test_the_loss_is_that_of_the_known_slices_alone(activation, outputs):
     alone = compute_loss(logits[..., ::3], regions[..., ::3], training)
 
     assert torch.isclose(compute_loss(logits, regions, training), alone)
+
+
+@pytest.mark.parametrize(("declared", "is_accused"), [("undrawn", False), ("background", True)])
+def test_the_check_of_labels_reports_only_gaps_that_are_not_declared(tmp_path, declared, is_accused):
+    case = load_cases([sparse_site(tmp_path, organ(THIRDS), emptySlices=declared)], PLAN, 1).training[0]()
+    found = Segmentation(organ(range(8, 20))[None], is_exclusive=True)
+
+    compared = compare(original_parts(case), case["parts"].numpy(), found, (1, 1, 1), [1])
+
+    assert compared.skips_slices == is_accused
