@@ -26,6 +26,7 @@ _CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may 
 _AFTER_ERASURE = (
     "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
     f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
+    "A DICOM import keeps their real name until you delete their scans from export and data set, and import again.",
 )
 
 

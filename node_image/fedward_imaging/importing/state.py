@@ -142,6 +142,7 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
         except BlockingIOError:
             raise CannotImportError(f"another import is writing to {out}; wait until it has ended") from None
         with closing(sqlite3.connect(folder / "records.db", isolation_level=None)) as database:
+            database.execute("PRAGMA secure_delete = ON")  # or a deleted case's name could stay in a free page
             database.executescript(_TABLES)
             yield State(folder, key, database)
 

@@ -158,6 +158,23 @@ def test_a_case_keeps_its_name_and_channels_when_one_becomes_optional(run, sourc
     assert sorted(out.glob("images*/*")) == before
 
 
+def test_an_import_forgets_the_name_of_a_patient_whose_files_are_deleted(run, source, out, tmp_path):
+    def files_with_the_name():
+        return [path.name for path in tmp_path.rglob("*") if path.is_file() and b"Withdrawn" in path.read_bytes()]
+
+    write_study(source, 1, {"Liver": LIVER}, PatientName="Withdrawn^Person", PatientID="Withdrawn1")
+    run()
+    for path in [*source.rglob("*"), *out.glob("*Tr/*")]:
+        if path.is_file():
+            path.unlink()
+    assert {"records.db", "mapping.csv"} <= set(files_with_the_name())
+
+    write_study(source, 2, {"Liver": LIVER})
+    run()
+
+    assert files_with_the_name() == []
+
+
 def test_echoes_are_skipped_until_rules_select_them(run, source, out):
     shared = {"modality": "MR", "SeriesInstanceUID": "1.2.3"}
     first = write_study(source, 1, {"Liver": LIVER}, EchoTime=2, **shared)
