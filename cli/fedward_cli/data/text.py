@@ -121,7 +121,7 @@ def _statistics(statistics: Statistics) -> Iterator[str]:
         yield _row("channel", f"{channel.name}: {span}{' within the labels' if has_labels else ''}, {moments}")
     if has_labels:
         overlap = ", which overlap" if statistics.overlapping else ""
-        yield _row("labels", f"{len(statistics.labels)} found{overlap}; each with its value, name and number of cases:")
+        yield _row("labels", f"{len(statistics.labels)} found{overlap}; the brackets count the cases with each:")
         yield from _labels(statistics)
     for target in statistics.targets:
         unknown = statistics.cases - sum(each.cases or 0 for each in target.classes)

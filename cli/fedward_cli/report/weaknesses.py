@@ -10,9 +10,7 @@ from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number
 from fedward_protocol.scores.region_metrics import (
-    MOST_PIECES_RATIO,
     MOST_VOLUME_RATIO,
-    SPARE_PIECES,
     TOO_LARGE,
     TOO_MANY_PIECES,
 )
@@ -55,19 +53,18 @@ def _unlearnt(split: SplitScores) -> str:
 
 
 def _too_large(split: SplitScores) -> str:
-    return _excess(split, TOO_LARGE, f"over {MOST_VOLUME_RATIO} times as large")
+    return _excess(split, TOO_LARGE, f"over {MOST_VOLUME_RATIO} times as large as they were drawn")
 
 
 def _too_many_pieces(split: SplitScores) -> str:
-    how = f"in far more pieces (over {MOST_PIECES_RATIO} times as many, plus {SPARE_PIECES})"
-    return _excess(split, TOO_MANY_PIECES, how)
+    return _excess(split, TOO_MANY_PIECES, "in far more pieces than were drawn")
 
 
 def _excess(split: SplitScores, metric: str, how: str) -> str:
     score = split.get("", metric)
     if score is None or score.value < _NOTABLE_SHARE:
         return ""
-    return f"For {100 * score.value:.0f} % of the labels in the {split.split} cases, the prediction is {how}."
+    return f"In the {split.split} cases, {100 * score.value:.0f} % of the structures are predicted {how}."
 
 
 _REMEDIES = {
