@@ -31,7 +31,7 @@ class PretrainedWeights:
         return f"{self.name} ({self.origin}; {terms})"
 
 
-_IMAGENET = "their author advises that ImageNet's terms, non-commercial research only, be assumed to apply"
+_IMAGENET = "their author advises following ImageNet's terms: non-commercial research only"
 """From the section on licences in the README of timm."""
 
 

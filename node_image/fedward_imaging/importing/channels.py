@@ -197,8 +197,8 @@ def _only_stack(
         raise DicomError(f"a study's series for the channel {name} cannot be used; solve the problem listed for it")
     if not stacks:
         raise DicomError(
-            f"a study has no usable series for the channel {name}; export it as part of that study, widen its rule, "
-            "or, to import patients who have no such scan, add optional: true to the rule"
+            f"a study has no usable series for the channel {name}; export it as part of that study, or widen its "
+            "rule. To import patients who have no such scan, add optional: true to the rule"
         )
     if len(stacks) == 1:
         return stacks[0]
