@@ -135,9 +135,7 @@ def _same(schema: Schema, path: str, undefaulted: tuple[str, ...]) -> str:
     elif _overlaps(path, undefaulted) and "default" in schema:
         # Earlier releases stored the default, and the same manifest must still be able to replace such a job.
         is_default = f"(has({new}) ? {_is_default(schema, new)} : {_is_default(schema, old)})"
-        if path == _ENCODING:  # up to 0.4, automatic jobs stored this default too
-            is_default = f"(!has(self.spec.model.auto) || !has({new})) && {is_default}"
-        else:
+        if path != _ENCODING:  # up to 0.4, automatic jobs and their dumps stored that default too
             is_default = f"!has(self.spec.model.auto) && {is_default}"
         return f"(has({new}) == has({old}) ? !has({new}) || {equal} : {is_default})"
     return f"(has({new}) == has({old}) && (!has({new}) || {equal}))"

@@ -1654,22 +1654,22 @@ spec:
             == has(oldSelf.spec.evaluation.subgroups) && (!has(self.spec.evaluation.subgroups) || self.spec.evaluation.subgroups
             == oldSelf.spec.evaluation.subgroups)))) && (has(self.spec.transport) == has(oldSelf.spec.transport) && (!has(self.spec.transport)
             || (has(self.spec.transport.encoding) == has(oldSelf.spec.transport.encoding) ? !has(self.spec.transport.encoding)
-            || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (!has(self.spec.model.auto) || !has(self.spec.transport.encoding))
-            && (has(self.spec.transport.encoding) ? self.spec.transport.encoding == "fp32" : oldSelf.spec.transport.encoding
-            == "fp32")) && (has(self.spec.transport.compression) == has(oldSelf.spec.transport.compression) && (!has(self.spec.transport.compression)
-            || self.spec.transport.compression == oldSelf.spec.transport.compression)))) && (has(self.spec.tracking) == has(oldSelf.spec.tracking)
-            && (!has(self.spec.tracking) || self.spec.tracking == oldSelf.spec.tracking)) && (has(self.spec.resources) ==
-            has(oldSelf.spec.resources) && (!has(self.spec.resources) || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu)
-            && (!has(self.spec.resources.gpu) || true && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count)
-            && (!has(self.spec.resources.gpu.count) || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count))
-            && (has(self.spec.resources.gpu.upTo) == has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo)
-            || self.spec.resources.gpu.upTo == oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu)
-            && (!has(self.spec.resources.cpu) || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory)
-            == has(oldSelf.spec.resources.memory) && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory))))
-            && (has(self.spec.podTemplate) == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate
-            == oldSelf.spec.podTemplate)) && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) ||
-            self.spec.image == oldSelf.spec.image)) && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit)
-            || self.spec.backoffLimit == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair)
-            && (!has(self.spec.waitForRepair) || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
+            || self.spec.transport.encoding == oldSelf.spec.transport.encoding : (has(self.spec.transport.encoding) ? self.spec.transport.encoding
+            == "fp32" : oldSelf.spec.transport.encoding == "fp32")) && (has(self.spec.transport.compression) == has(oldSelf.spec.transport.compression)
+            && (!has(self.spec.transport.compression) || self.spec.transport.compression == oldSelf.spec.transport.compression))))
+            && (has(self.spec.tracking) == has(oldSelf.spec.tracking) && (!has(self.spec.tracking) || self.spec.tracking ==
+            oldSelf.spec.tracking)) && (has(self.spec.resources) == has(oldSelf.spec.resources) && (!has(self.spec.resources)
+            || (has(self.spec.resources.gpu) == has(oldSelf.spec.resources.gpu) && (!has(self.spec.resources.gpu) || true
+            && (has(self.spec.resources.gpu.count) == has(oldSelf.spec.resources.gpu.count) && (!has(self.spec.resources.gpu.count)
+            || self.spec.resources.gpu.count == oldSelf.spec.resources.gpu.count)) && (has(self.spec.resources.gpu.upTo) ==
+            has(oldSelf.spec.resources.gpu.upTo) && (!has(self.spec.resources.gpu.upTo) || self.spec.resources.gpu.upTo ==
+            oldSelf.spec.resources.gpu.upTo)))) && (has(self.spec.resources.cpu) == has(oldSelf.spec.resources.cpu) && (!has(self.spec.resources.cpu)
+            || self.spec.resources.cpu == oldSelf.spec.resources.cpu)) && (has(self.spec.resources.memory) == has(oldSelf.spec.resources.memory)
+            && (!has(self.spec.resources.memory) || self.spec.resources.memory == oldSelf.spec.resources.memory)))) && (has(self.spec.podTemplate)
+            == has(oldSelf.spec.podTemplate) && (!has(self.spec.podTemplate) || self.spec.podTemplate == oldSelf.spec.podTemplate))
+            && (has(self.spec.image) == has(oldSelf.spec.image) && (!has(self.spec.image) || self.spec.image == oldSelf.spec.image))
+            && (has(self.spec.backoffLimit) == has(oldSelf.spec.backoffLimit) && (!has(self.spec.backoffLimit) || self.spec.backoffLimit
+            == oldSelf.spec.backoffLimit)) && (has(self.spec.waitForRepair) == has(oldSelf.spec.waitForRepair) && (!has(self.spec.waitForRepair)
+            || self.spec.waitForRepair == oldSelf.spec.waitForRepair)))'
           message: spec is immutable once the job's plan is made, except suspend, activeDeadlineSeconds, ttlSecondsAfterFinished;
             create another job instead
