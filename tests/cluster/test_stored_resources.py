@@ -156,7 +156,8 @@ def test_an_automatic_job_gets_no_encoding_and_may_lose_the_one_that_earlier_rel
     replaced = json.loads(run(["replace", "-f", "-", "-o", "json"], json.dumps(job)))
     assert "encoding" not in replaced["spec"]["transport"]
     with pytest.raises(ClusterError, match="immutable"):
-        run(["replace", "-f", "-"], json.dumps(exact))
+        run(["replace", "-f", "-"], json.dumps(changed(job, {"spec.transport.encoding": "int8"})))
+    run(["replace", "-f", "-"], json.dumps(exact))  # as a dump of such a release does
 
 
 def documents_of(version):
