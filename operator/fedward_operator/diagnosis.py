@@ -36,8 +36,8 @@ CHECKED: Sequence[Kind] = (
     kinds.SITE_JOB,
 )
 
-_BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure")
-_ONLY_WARNINGS = ("Degraded", "OptOutsMatched")
+_BAD_IF_TRUE = ("Failed", "Degraded", "ReplicaFailure", "LabelsDoubtful")
+_ONLY_WARNINGS = ("Degraded", "OptOutsMatched", "LabelsDoubtful")
 _NEUTRAL = ("Completed", "Suspended", "Progressing")
 
 

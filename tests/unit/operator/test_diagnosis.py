@@ -3,6 +3,8 @@
 import pytest
 
 from fedward_operator.diagnosis import Level, diagnose, printable
+from fedward_operator.hub.label_check import labels_condition
+from fedward_protocol.label_check.verdicts import NO_FAULT, SUSPECT
 
 
 def condition(kind, status="True", reason="Because", message="so it is"):
@@ -51,6 +53,14 @@ NOT_RUNNING, UNREADY = (
 )
 def test_conditions_that_matter_are_found(found, reasons):
     assert [finding.reason for finding in diagnose([found])] == reasons
+
+
+@pytest.mark.parametrize("verdict", [NO_FAULT, min(SUSPECT)])
+def test_doubtful_labels_are_a_warning_and_sound_ones_no_problem(verdict):
+    labels = labels_condition([{"name": "north", "labelCheck": {"reason": verdict, "message": "so it is"}}])
+    job = resource("FederatedJob", *RUNS, condition(labels.type, labels.holds, labels.reason))
+    expected = [] if verdict == NO_FAULT else [(Level.WARNING, "LabelsDisagree")]
+    assert [(finding.level, finding.reason) for finding in diagnose([job])] == expected
 
 
 def test_a_site_without_a_policy_runs_no_jobs():
