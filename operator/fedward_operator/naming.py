@@ -20,6 +20,8 @@ RETRY = "fedward.io/retry"
 """On a SiteJob at a hospital: changing the value starts a failed trainer again."""
 RECORD = "fedward.io/record"
 """On a FederatedJob: what it needs after a restore from a backup."""
+AGGREGATOR_POD = "fedward.io/aggregator-pod"
+"""On the claim of a stopped aggregator: its pod template, from which `fedward report` builds the pod that reads it."""
 LABEL_RESTARTS = "fedward.io/restarts"
 LABEL_QUEUE = "kueue.x-k8s.io/queue-name"
 

@@ -10,6 +10,9 @@ from hack.federation.commands import run_kubectl
 from hack.federation.operators import GROUP, end_pod, jobs, make, make_volume, names, site_jobs, the_pod
 from hack.kube.waiting import wait_until
 
+from fedward_cli.cluster.fetch import fetch
+from fedward_cli.cluster.kubectl import ClusterError
+
 pytestmark = pytest.mark.cluster
 
 
@@ -161,6 +164,26 @@ def test_a_suspended_job_stops_everywhere_and_resumes_as_another_attempt(running
     (mirrored,) = site_jobs(federation.hospital, north)
     trainers = wait_until("a trainer", lambda: jobs(federation.hospital, north))
     assert trainers == [f"{mirrored}-2"]
+
+
+def test_the_model_of_a_suspended_job_can_be_read_without_its_aggregator(running, tmp_path):
+    federation, *_ = running
+    namespace = federation.namespace
+    (aggregator,) = the_pod(federation.hub, namespace, "aggregator")["spec"]["containers"]
+    federation.patch("brain", {"suspend": True})
+    federation.wait_for("brain", "Suspended", "True")
+    wait_until("no pod", lambda: not names(federation.hub, f"/api/v1/namespaces/{namespace}/pods"))
+    readers = []
+
+    def kubectl(arguments, given=None):
+        if arguments[0] == "create":
+            readers.append(federation.hub.request("POST", f"/api/v1/namespaces/{namespace}/pods", json.loads(given)))
+            raise ClusterError("simulated nodes run no containers")
+        return run_kubectl(federation.hub, *arguments).stdout
+
+    with pytest.raises(ClusterError, match="simulated nodes"):
+        fetch("brain", namespace, tmp_path / "report", kubectl)
+    assert [pod["spec"]["containers"][0]["image"] for pod in readers] == [aggregator["image"]]
 
 
 def test_a_deleted_job_leaves_nothing_in_either_cluster(running):

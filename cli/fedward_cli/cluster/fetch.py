@@ -87,13 +87,8 @@ def _final_state(job: Object) -> State:
 def _reader(job: Object, run: Kubectl) -> Iterator[str]:
     """Run a pod that mounts the job's volume, and return its name."""
     name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
-    selector = f"{naming.LABEL_COMPONENT}=aggregator,{naming.LABEL_JOB}={name}"
-    pods = listed(run, "pods", "-l", selector, *within(namespace))
-    if not pods:  # deleted, for example with their node
-        pods = [each["spec"]["template"] for each in listed(run, "jobs.batch", "-l", selector, *within(namespace))]
-    if not pods:
-        raise ClusterError(f"{name} never had an aggregator, so there is nothing to fetch")
-    created = json.loads(run(["create", "-o", "json", "-f", "-"], json.dumps(reader_pod(job, pods[-1]))))
+    aggregator = _aggregator_pod(name, namespace, run)
+    created = json.loads(run(["create", "-o", "json", "-f", "-"], json.dumps(reader_pod(job, aggregator))))
     pod = str(created["metadata"]["name"])
     try:
         try:
@@ -105,6 +100,25 @@ def _reader(job: Object, run: Kubectl) -> Iterator[str]:
         yield pod
     finally:
         run(["delete", "pod", pod, "--wait=false", "--ignore-not-found", *within(namespace)])
+
+
+def _aggregator_pod(name: str, namespace: str, run: Kubectl) -> Object:
+    """Return the pod of a job's aggregator, or its template if the pod or the whole Job was deleted."""
+    selector = f"{naming.LABEL_COMPONENT}=aggregator,{naming.LABEL_JOB}={name}"
+    if pods := listed(run, "pods", "-l", selector, *within(namespace)):
+        return pods[-1]
+    if jobs := listed(run, "jobs.batch", "-l", selector, *within(namespace)):
+        return dict(jobs[-1]["spec"]["template"])
+    claim = find(run, "persistentvolumeclaim", naming.aggregator(name), namespace)
+    if claim is None:
+        raise ClusterError(f"{name} has no volume at the hub, so there is nothing to fetch")
+    template = (claim["metadata"].get("annotations") or {}).get(naming.AGGREGATOR_POD)
+    if template is None:
+        raise ClusterError(
+            f"{name} has a volume, but no record of its aggregator, which hubs keep from 0.5 on; resume the job if it "
+            "is suspended, or else fetch a new job that names it in model.initial.job and has rounds.count: 0"
+        )
+    return dict(json.loads(template))
 
 
 def reader_pod(job: Object, aggregator: Object) -> Object:

@@ -329,12 +329,24 @@ class HubReconciler:
             if not (each.suspend or each.deleting or (keep_ended and each.ended))
         }
         writes = await self._site_job_writes(owner, spec, plan, running, {}, suspend=True)
-        writes += [
-            self._client.delete(kinds.JOB, each.namespace, each.name, each.uid)
+        stopping = [
+            each
             for each in self._caches.aggregators.of(owner.key)
             if each.owner == owner.uid and not each.deleting and not (keep_ended and (each.ended or each.suspended))
         ]
+        if stopping:
+            writes.append(self._keep_pod_template(owner, spec, stopping[-1].attempt))
+        writes += [self._client.delete(kinds.JOB, each.namespace, each.name, each.uid) for each in stopping]
         await _all(writes)
+
+    async def _keep_pod_template(self, owner: Owner, spec: FederatedJobSpec, attempt: int) -> None:
+        """Store the aggregator's image and user with its claim, so that the model can be fetched without its Job."""
+        name = naming.aggregator(owner.name)
+        if own(self._caches.claims, owner, name) is None:
+            return
+        job = resources.aggregator_job(owner, spec, attempt, self._settings, has_model=True)
+        changes = {"metadata": {"annotations": {naming.AGGREGATOR_POD: json.dumps(job["spec"]["template"])}}}
+        await self._client.patch(kinds.CLAIM, owner.namespace, name, changes)
 
     async def _connect(self, owner: Owner, seen: Observed, decision: Decision) -> None:
         """Observe the aggregator while it runs, and dismiss revoked sites."""

@@ -27,3 +27,4 @@ rules:
   - {apiGroups: [""], resources: [pods], verbs: [create, delete]}
   - {apiGroups: [""], resources: [pods/exec], verbs: [create]}
   - {apiGroups: [batch], resources: [jobs], verbs: [get, list]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get]}
