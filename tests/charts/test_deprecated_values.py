@@ -15,6 +15,7 @@ CASES = [*((part, case) for part in CHARTS for case in SHARED), ("hub", "cert-ma
 SCHEDULING = ("priorityClassName", "nodeSelector", "tolerations", "affinity", "imagePullSecrets")
 FLAGS = ("--trainer-image", "--aggregator-image", "--authority-secret", "--storage", "--hub", "--hub-server-name")
 RENAMED = {
+    "docs/alerts.md": "docs/reference/alerts.md",
     "fedward-door:0.1.0": "fedward-ingress-proxy:0.1.0",
     ":0.1.0": ":" + yaml.safe_load((CHARTS["hub"] / "Chart.yaml").read_text())["appVersion"],
 }
@@ -71,7 +72,7 @@ def effects(chart, *files):
         elif kind == "ServiceMonitor":
             effect = spec["endpoints"][0]["interval"], spec["endpoints"][0].get("scrapeTimeout", "10s")
         elif kind == "PrometheusRule":
-            effect = spec["groups"][0]["rules"][0]["annotations"]["runbook_url"].rpartition("docs/")[0]
+            effect = spec["groups"][0]["rules"][0]["annotations"]["runbook_url"]
         elif (kind, name) == ("NetworkPolicy", "fedward-gateway"):
             effect = spec["egress"][1]
         elif "dashboard" in name:

@@ -81,6 +81,7 @@ def test_the_notes_warn_of_a_policy_without_approval_or_min_cases(general, own, 
     command = ("install", "site", CHARTS["site"], "--dry-run=client", "--values", VALUES / "site/defaults.yaml")
     notes = run(*command, "--values", "-", given=values).partition("NOTES:")[2]
     assert notes.count("Warning: ") == warnings
+    assert ("Each job waits" in notes) == ((general | own).get("approval") == "manual")
 
 
 @pytest.mark.parametrize(

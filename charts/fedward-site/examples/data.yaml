@@ -5,8 +5,11 @@
 policy:
   datasets:
     - name: brats
-      format: brats2023
+      format: brats2023             # leave this out for other layouts
       volume: {persistentVolumeClaim: {claimName: brats-scans}}
+      # The hub receives typical sizes, intensities and the names of labels, before you approve any job. Jobs with
+      # model.auto wait for them. With `share: name`, the hub receives only the name.
+      share: statistics
       # namespaces: [research]      # whose jobs at the hub may use it; all if left out
       # until: "2027-12-31"         # the last day of your agreement
   approval: manual

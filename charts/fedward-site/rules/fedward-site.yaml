@@ -165,7 +165,7 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: The site operator does not make progress
-      description: An object has waited for more than five minutes, or the caches are incomplete. Running trainers continue.
+      description: An object has waited for more than five minutes, or the caches are incomplete. Running trainers continue, even if their job is declined or the policy changes.
       runbook_url: docs/reference/alerts.md#fedwardsiteoperatorstuck
 
   - alert: FedwardSiteOperatorMissing
