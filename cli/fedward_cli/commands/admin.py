@@ -144,7 +144,8 @@ def invite(
     typer.echo(invitation.values(), nl=False)
     notes = [
         f"{site} is invited until {invitation.expires}. Send the file over a secure channel. The hospital installs:",
-        f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml",
+        f"  helm install fedward-site charts/fedward-site -n fedward --create-namespace -f {site}.yaml -f data.yaml",
+        "The hospital writes data.yaml, with its registry and policy; see docs/how-to/hospital-admin.md.",
         *([f"Then approve it here: fedward approve site {site}"] if invitation.is_manual else []),
         *([f"warning: {invitation.warning}"] if invitation.warning else []),
     ]
@@ -156,11 +157,13 @@ def revoke_site(
     yes: Yes = False,
     output: Output = Format.TEXT,
 ) -> None:
-    """Revoke a site: its tokens become invalid within seconds, and running jobs continue without it."""
+    """Revoke a site: its tokens become invalid within seconds, and jobs fail if their quorum needs it."""
     from fedward_cli.cluster.sites import jobs_of, revoke
 
     jobs = jobs_of(name)
     typer.echo(f"{name} takes part in {', '.join(jobs) or 'no job'}.", err=output is not Format.TEXT)
+    if jobs:
+        typer.echo("A running job fails if its quorum needs this site. By default, it needs every site.", err=True)
     confirm(f"Revoke {name}?", yes, output)
     revoke(name)
     _print(output, f"{name} is revoked.", {"site": name, "revoked": True, "jobs": jobs})
