@@ -111,6 +111,19 @@ def test_a_fetched_job_equals_a_local_run(ran: tuple[Path, Result], tmp_path: Pa
     assert cluster.commands[-3:] == ["wait", "exec", "delete"]
 
 
+@pytest.mark.parametrize(("reason", "message"), [("WarningsFound", "north: SlicesSkipped 12"), ("NothingWrong", "")])
+def test_report_and_model_card_repeat_the_jobs_warnings_about_the_data(ran, tmp_path, reason, message):
+    cluster = Cluster(ran[0], tmp_path / "volume")
+    inspected = {"type": "DatasetsValid", "status": "True", "reason": reason, "message": message}
+    cluster.job["status"]["conditions"].append(inspected)
+
+    report = fetched(cluster, tmp_path / "fetched")
+
+    for text in (report.read_text(), report.with_name("model-card.md").read_text()):
+        assert ("data-warnings.md" in text) == bool(message)
+        assert message in text
+
+
 def test_an_interrupted_stream_is_retried(ran: tuple[Path, Result], tmp_path: Path) -> None:
     cluster = Cluster(ran[0], tmp_path / "volume")
     cluster.cuts = ["nothing", "history.bin"]

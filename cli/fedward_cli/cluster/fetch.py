@@ -183,13 +183,25 @@ def _unpack(tar: tarfile.TarFile, folder: Folder) -> None:
         raise EOFError("it ended between two files")
 
 
+def _warnings(found: Sequence[Object]) -> Iterator[Problem]:
+    """Yield what a job's conditions say about its settings and its sites' data."""
+    if doubts := conditions.find(found, cautions.CONDITION):
+        yield Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", ""))
+    inspected = conditions.find(found, "DatasetsValid") or {}
+    if inspected.get("reason") == reasons.WARNINGS_FOUND:
+        detail = (
+            f"the hospitals' data had these warnings when the job was planned: {inspected.get('message', '')}. "
+            "docs/reference/data-warnings.md explains each, and `fedward data check` at the hospital names the cases"
+        )
+        yield Problem(reason=reasons.WARNINGS_FOUND, detail=detail)
+
+
 def _write(folder: Folder, job: Object, state: State) -> Path:
     status = job.get("status") or {}
     failed = conditions.find(status.get("conditions") or (), "Failed") or {}
     created = conditions.read_time(job["metadata"]["creationTimestamp"])
     failure = Problem(reason=failed.get("reason", "Unknown"), detail=failed.get("message", ""))
-    doubts = conditions.find(status.get("conditions") or (), cautions.CONDITION)
-    problems = (Problem(reason=reasons.SETTINGS_DOUBTFUL, detail=doubts.get("message", "")),) if doubts else ()
+    problems = tuple(_warnings(status.get("conditions") or ()))
     finished = conditions.read_time(status.get("completionTime"))
     ending = Ending(state, finished, failure if state == "Failed" else None, problems)
     history, model = folder.run / HISTORY, folder.run / MODEL
