@@ -12,6 +12,7 @@ from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE,
 from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
@@ -155,6 +156,15 @@ class SplitScores:
             return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
 
+    def lacks_distances(self, site: str) -> bool:
+        """Return whether the built-in segmentation has scored cases of a site by their Dice alone."""
+        dice = self.get(site, "dice")
+        if not self._result.regions or dice is None or dice.has_noise:
+            return False
+        if distance := self.get(site, "hd95"):
+            return bool(distance.cases and dice.cases and distance.cases < dice.cases)
+        return not any(self.get(site, "hd95", label) for label in self.labels)
+
     def gains(self) -> list[Score]:
         """Return the gain over training alone in the most relevant metric: of all sites, then of each."""
         own = [score for score in self._gains if score.site]
@@ -210,6 +220,11 @@ def scoreboard(result: Result) -> list[SplitScores]:
 def cautions(board: list[SplitScores]) -> Iterator[str]:
     """Yield what a reader must know to quote the figures."""
     yield from _incomplete_means([score for split in board for score in split.of_labels])
+    if sparse := sorted({site for split in board for site in split.sites if split.lacks_distances(site)}):
+        yield (
+            f"Cases at {listed(sparse)} have a Dice but no HD95. Unless the hospital withholds that score, only some "
+            "of their slices are drawn. Errors in the other slices are not counted, so the Dice can be too good."
+        )
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
         yield (
