@@ -11,6 +11,7 @@ hooks: [scripts/redirects.py]
 exclude_docs: |
   /*.md
   !/index.md
+  /decisions/
 nav:
   - Home: index.md
   - Tutorials:

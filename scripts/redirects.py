@@ -3,6 +3,7 @@
 `/privacy/#scores` leads to `/explanation/privacy/#scores`. File names must therefore be unique across the folders.
 """
 
+import re
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
@@ -20,8 +21,14 @@ _REDIRECT = """<!doctype html>
 
 def on_post_build(config: MkDocsConfig) -> None:
     """Write a redirect to each page, at the address that lacks the page's folder."""
-    for page in Path(config.docs_dir).glob("*/*.md"):
-        folder = Path(config.site_dir) / page.stem
+    docs = Path(config.docs_dir)
+    targets = {page.stem: f"{page.parent.name}/{page.stem}" for page in docs.glob("*/[a-z]*.md")}
+    # A page that became part of another has no file of its name in a folder, only the one that forwards.
+    for page in docs.glob("*.md"):
+        if moved := re.match(r"This page has moved to \[(.+?)\.md\]", page.read_text(encoding="utf-8")):
+            targets[page.stem] = moved[1]
+    for name, target in targets.items():
+        folder = Path(config.site_dir) / name
         folder.mkdir(exist_ok=True)
-        redirect = _REDIRECT.format(target=f"../{page.parent.name}/{page.stem}/")
+        redirect = _REDIRECT.format(target=f"../{target}/")
         (folder / "index.html").write_text(redirect, encoding="utf-8")

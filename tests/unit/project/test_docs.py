@@ -97,8 +97,9 @@ def has_target(link, page):
 
 
 def printed_links(tree):
-    """Collect the links to the manual in the command, the charts and the installer of a source tree."""
-    files = [*tree.glob("cli/**/*.py"), *tree.glob("charts/**/*.*"), *tree.glob("scripts/site_server.sh")]
+    """Collect the links to the manual in what a source tree ships. Its README is in the package's metadata."""
+    shipped = ("*/fedward*/**/*.py", "charts/**/*.*", "examples/*.yaml", "scripts/*.sh", "README.md", "SECURITY.md")
+    files = [path for pattern in shipped for path in tree.glob(pattern)]
     text = "\n".join(path.read_text(encoding="utf-8", errors="replace") for path in files if path.is_file())
     return set(re.findall(r"docs/[\w/-]+\.md(?:#[\w-]+)?", text))
 
@@ -151,13 +152,17 @@ def test_every_link_has_a_target(page):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_the_links_in_a_releases_messages_and_charts_still_have_a_target(release):
-    found = printed_links(releases.unpacked(release))
+    tree = releases.unpacked(release)
+    found = printed_links(tree)
     assert found
+    # Messages build these anchors from a reason.
+    for page in tree.glob("docs/**/troubleshooting.md"):
+        found |= {f"{page.relative_to(tree)}#{reason.lower()}" for reason in headings(page, "###")}
     assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
 
 
 def test_todays_messages_and_charts_link_to_pages_without_a_detour():
-    found = printed_links(ROOT)
+    found = printed_links(ROOT) - {"docs/index.md"}
     assert {link for link in found if link.count("/") == 1 or not has_target(link, ROOT / "README.md")} == set()
 
 
@@ -168,6 +173,13 @@ def test_the_site_redirects_each_address_from_before_the_folders(tmp_path):
     for name in {page.stem for page in releases.unpacked("0a8502be").glob("docs/*.md")} - {"index"}:
         [page] = ROOT.glob(f"docs/*/{name}.md")
         assert f'"../{page.parent.name}/{name}/" + location.hash' in (tmp_path / name / "index.html").read_text()
+
+
+def test_the_site_redirects_a_page_that_became_part_of_another(tmp_path):
+    config = load_config(str(ROOT / "mkdocs.yml"), site_dir=str(tmp_path))
+    config.hooks["scripts/redirects.py"].on_post_build(config)
+
+    assert '"../reference/alerts/" + location.hash' in (tmp_path / "monitoring/index.html").read_text()
 
 
 def test_every_policy_in_the_documentation_is_valid():
