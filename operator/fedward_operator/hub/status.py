@@ -319,7 +319,7 @@ def _explain(seen: Observed, why: Problem | None) -> str:
         return "the aggregator is starting"
     absent = ", ".join(site.name for site in seen.progress.sites if site.state == "Absent")
     if seen.progress.state == "Waiting" and absent:
-        return f"waiting for the training programs of {absent}"
+        return f"waiting for {absent} to start and read the data"
     if seen.rounds == 0:
         return "the sites evaluate the model"
     return seen.progress.ended_early or f"round {seen.progress.round} of {seen.rounds}"

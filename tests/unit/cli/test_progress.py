@@ -138,8 +138,8 @@ def test_a_line_names_the_sites_that_a_local_run_waits_for(documents: JobFile):
         view.show(of_status(documents.plan(), pb.JobStatus(state="Waiting", sites=sites)))
 
     assert [line.partition("Waiting, ")[2] for line in lines] == [
-        "0 of 2 sites, waiting for the training programs of north, south",
-        "1 of 2 sites, waiting for the training programs of north",
+        "0 of 2 sites, waiting for north, south to start and read the data",
+        "1 of 2 sites, waiting for north to start and read the data",
     ]
 
 

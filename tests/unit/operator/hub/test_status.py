@@ -64,7 +64,7 @@ def test_a_running_job_shows_its_progress():
 def test_a_job_that_waits_for_training_programs_names_their_sites():
     job = SimulatedJob().after(10, **RUNNING | {"progress": progress("Waiting", 0, east="Absent", south="Absent")})
     message = next(each["message"] for each in job.status["conditions"] if each["type"] == "Running")
-    assert message == "waiting for the training programs of east, south"
+    assert message == "waiting for east, south to start and read the data"
 
 
 def test_a_job_that_inherits_its_targets_has_the_score_of_a_classifier():
