@@ -1,10 +1,14 @@
 """The models that `--baselines` compares a federation with."""
 
 import json
+import threading
 
 import pytest
+from tests.process.toy_federation import documents
 from tests.unit.node.trainer.brats_folders import a_plan
 
+from fedward_cli.local.run import run_local
+from fedward_cli.terminal.view import Lines
 from fedward_node.trainer.baseline import compare_with_baselines
 from fedward_node.trainer.program import create_first_model
 
@@ -46,3 +50,13 @@ def test_a_baseline_is_selected_like_the_federations_model_and_has_no_noise(tmp_
     found = json.loads((tmp_path / "out.json").read_text())
     assert found["round"] == selected
     assert {site: metrics["error"]["sum"] for site, metrics in found["sites"].items()} == errors
+
+
+def test_a_run_of_a_script_warns_that_it_gets_no_baselines(tmp_path):
+    lines = []
+    stop = threading.Event()
+    stop.set()
+
+    run_local(documents(tmp_path), tmp_path / "out", view=Lines(lines.append), baselines=True, stop=stop)
+
+    assert any("warning: --baselines" in line for line in lines)

@@ -112,6 +112,8 @@ def run_local(
     check_trainer_installed(job.job.spec.model, job.code)
     check_installed(job.job.spec.tracking)
     folder, view = Folder(out), view or View()
+    if baselines and job.job.spec.built_in_task is None:
+        view.say("warning: --baselines is ignored, because only the built-in tasks have them; see --train-alone")
     try:
         if warning := gpu_warning(has_script=job.job.spec.model.script is not None):
             view.say(f"warning: {warning}")

@@ -13,7 +13,7 @@ from fedward_protocol.plan import Plan, ScoreNoise, explain_unreadable
 from fedward_protocol.plan.evaluation import SCORE_EPSILONS
 
 _LONGEST_NAME = 40
-_COPIED = ("seed", "privacy", "resources", "podTemplate", "image", "backoffLimit")
+_COPIED = ("study", "seed", "privacy", "resources", "podTemplate", "image", "backoffLimit")
 
 
 def find_completed(name: str, namespace: str | None) -> tuple[Object, Plan]:

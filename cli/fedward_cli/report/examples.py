@@ -27,6 +27,8 @@ _MARGIN = 0.05
 """The border that is kept around the body, as a share of its size."""
 _LARGEST = 512
 """Pixels along an edge; larger slices are thinned out."""
+_MOST_STRETCH = 32
+"""This limits the size of a picture whose spacing is wrong."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +73,8 @@ def _example(site: str, label: str, index: int, arrays: Any, is_2d: bool) -> Exa
         raise ValueError(f"slices of {scan.shape}, {truth.shape} and {prediction.shape}")
     rows, columns = _view(scan, np.logical_or(truth, prediction))
     scan, truth, prediction = (each[..., rows, columns] for each in (scan, truth, prediction))
+    width, height = arrays.get(f"spacing_{index}", (1, 1))
+    scan, truth, prediction = (_with_square_pixels(each, height, width) for each in (scan, truth, prediction))
     images = [_png(scan, truth[:0]), _png(scan, truth), _png(scan, prediction)]
     dice = arrays.get(f"dice_{index}")
     legend = {name: colour(row) for row, name in enumerate(regions) if truth[row].any() or prediction[row].any()}
@@ -87,6 +91,18 @@ def _view(scan: NDArray[Any], regions: NDArray[Any]) -> tuple[slice, ...]:
     margin = round(_MARGIN * length)
     stride = math.ceil(length / _LARGEST)
     return tuple(slice(max(0, extent.start - margin), extent.stop + margin, stride) for extent in box)
+
+
+def _with_square_pixels(values: NDArray[Any], height: float, width: float) -> NDArray[Any]:
+    """Repeat rows or columns, given a pixel's size, so that a cut across thick slices keeps the body's proportions."""
+    import numpy as np
+
+    if not (height > 0 and width > 0):
+        return values
+    axis = -2 if height > width else -1
+    stretch = min(max(height / width, width / height), _MOST_STRETCH)
+    count = round(stretch * values.shape[axis])
+    return values.take(np.arange(count) * values.shape[axis] // count, axis=axis)
 
 
 def _png(scan: NDArray[Any], regions: NDArray[Any]) -> str:

@@ -284,11 +284,17 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
     if result.decision_rule and lacking and not any(score.has_noise for score in overall):
         yield f"The accuracy ({', '.join(lacking)}) is unknown: sites have withheld it, or counted it by another rule."
     if any(score.low is None for score in overall):
-        yield "A score has no interval if a site released only its mean, or its patients are under 3 or all alike."
+        yield (
+            "A score has no interval if a site released only its mean, if it has fewer than three patients, or if "
+            "all of them have the same score."
+        )
     if any(score.low is not None for score in overall):
         yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."
     if any(score.low is not None and 0 < (score.patients or 0) < _FEW_PATIENTS for score in overall):
-        yield f"Fewer than {_FEW_PATIENTS} patients may include none of a model's rare failures."
+        yield (
+            f"Some scores rest on fewer than {_FEW_PATIENTS} patients. So small a group may contain none of the "
+            "model's rare failures, and the interval is then too narrow."
+        )
 
 
 def _are_weighted_alike(score: Score, gain: Score) -> bool:

@@ -150,6 +150,7 @@ def test_a_resent_automatic_job_has_the_settings_of_its_plan(command, answer):
         "metadata": {"name": "liver", "namespace": "research"},
         "spec": {"model": {"auto": {}}, "aggregation": {"secure": True}, "rounds": {"minSites": 3}},
     }
+    job["spec"]["study"] = {"purpose": "Measure livers"}
     answer("federatedjobs.fedward.io", job)
     assert "has not completed" in command("models", "resend", "liver", "--site", site, code=2).err
     answer("federatedjobs.fedward.io", job | {"status": {"conditions": [{"type": "Completed", "status": "True"}]}})
@@ -162,3 +163,4 @@ def test_a_resent_automatic_job_has_the_settings_of_its_plan(command, answer):
     again = resolve(FederatedJob.model_validate(printed), {site: {}}, None, plan.federation)
     assert (again.model, again.data, again.training) == (plan.model, plan.data, plan.training)
     assert (again.sites, again.rounds.count) == ((site,), 0)
+    assert again.study.purpose == "Measure livers"

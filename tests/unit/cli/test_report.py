@@ -244,6 +244,27 @@ def test_an_example_is_cropped_to_the_body_and_all_outlines(tmp_path, predicted_
     assert [picture.width / picture.height for picture in pictures] == pytest.approx([aspect] * 3)
 
 
+@pytest.mark.parametrize(("spacing", "aspect"), [((4.0, 1.0), 1), ((1.0, 1.5), 1 / 6)])
+def test_an_example_keeps_the_proportions_of_the_body(tmp_path, spacing, aspect):
+    out = runs.write(tmp_path, runs.result(segmentation={"regions": ["liver", "tumour"], "dimensions": 3}))
+    masks = np.zeros((2, 10, 40), bool)
+    add_example(out, "north", image_0=np.ones((10, 40)), truth_0=masks, prediction_0=masks, spacing_0=spacing)
+
+    source = next(given["src"] for tag, given in Page(out).elements if tag == "img")
+
+    picture = Image.open(io.BytesIO(base64.b64decode(source.partition(",")[2])))
+    assert picture.width / picture.height == pytest.approx(aspect)
+
+
+def test_a_report_that_shows_scans_does_not_claim_that_none_left(tmp_path):
+    out = runs.write(tmp_path, runs.result())
+    assert "No scan left" in Page(out).text
+
+    add_example(out, "north")
+
+    assert "No scan left" not in Page(out).text
+
+
 def test_a_report_makes_no_claim_about_what_the_researchers_own_code_sent(tmp_path):
     run = runs.result()
     foreign = run.model_copy(update={"network": run.network.model_copy(update={"runs_foreign_code": True})})
