@@ -38,10 +38,11 @@ def evaluations_of(model: pb.ModelRef, sites: Sequence[SiteResult], history: His
 
 def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterator[str]:
     """Yield a sentence for each reason why a completed job's scores leave out sites; `regions` as in `Pool`."""
-    validated = found["validation"]
+    validated = [name for name, site in found["validation"].items() if not _is_empty(site)]
     unscored = [site for site in plan.training_sites if site not in validated]
     if validated and unscored:
-        yield f"the means leave out {_listed(unscored)}, where the delivered model was not evaluated"
+        cause = "where the delivered model was not evaluated, or the gateway withheld its validation scores"
+        yield f"the means leave out {_listed(unscored)}, {cause}"
     tested = found["test"] | found["external"]
     if silent := [site for site in plan.test_sites if site not in tested]:
         yield f"the test leaves out {_listed(silent)}: no result arrived before the job ended"
@@ -54,12 +55,9 @@ def gaps(plan: Plan, found: Evaluations, regions: Sequence[str] = ()) -> Iterato
     if lacking := _lacking(paired, regions, "paired scores"):
         yield f"some comparisons with training alone leave out {lacking}"
     for split, sites in found.items():
-        if plan.evaluation.noise:
-            yield from _hidden_by_noise(split, sites)
-            continue
         if lacking := _lacking(_averaged(sites), regions, "finite value"):
             yield f"some means ({split}) leave out {lacking}"
-        yield from _unpooled(split, sites)
+        yield from _hidden_by_noise(split, sites) if plan.evaluation.noise else _unpooled(split, sites)
 
 
 def departures(history: History) -> Iterator[str]:
@@ -98,6 +96,9 @@ def _hidden_by_noise(split: Split, sites: Mapping[str, SiteEvaluation]) -> Itera
 
 def _averaged(sites: Mapping[str, SiteEvaluation]) -> dict[str, set[str]]:
     """Return each site's metrics that enter a mean. A pooled AUC also covers sites without an AUC of their own."""
+    # Noisy sums enter the mean even if the noise hides their site's own score.
+    if with_noise := {name: set(site.summaries.noisy.means) for name, site in sites.items() if site.summaries.noisy}:
+        return with_noise
     pooled = {AUC} if any(site.summaries.histograms for site in sites.values()) else set()
     return {
         name: {metric for metric, mean in site.metrics.items() if mean.count} - pooled

@@ -84,6 +84,11 @@ class Account:
     def protects_held_out(self) -> bool:
         return self.held_out is not None and self.held_out.is_meaningful and not self.is_foreign
 
+    def epsilon_with_repeats(self, loss: Loss) -> float:
+        """Return the ε to which repeated rounds can raise one of these losses. It is infinite if it is not known."""
+        budget = self.privacy.budget if loss is self.whole_site else self.privacy.patient_budget
+        return min(loss.of_repeats or math.inf, budget.epsilon if budget else math.inf)
+
 
 def account_of(
     plan: Plan,

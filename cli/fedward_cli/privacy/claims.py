@@ -131,7 +131,7 @@ def risks(account: Account) -> Iterator[str]:
     if account.sends_updates and not (account.protects_training or account.protects_site):
         yield from _risks_of_updates(account)
     if plan.model.initial:
-        yield "The job starts from supplied weights. Fedward cannot check them, and no ε covers what they have learnt."
+        yield "The job starts from supplied weights. Fedward cannot check them, or limit what they reveal of patients."
     if account.sends_updates:
         yield from _risks_of_other_sites(account)
 
@@ -141,11 +141,9 @@ def large_epsilons(account: Account) -> Iterator[str]:
     losses = [account.whole_site, account.training, account.held_out if account.sends_scores else None]
     meaningful = [loss for loss in losses if loss and loss.is_meaningful]
     further = [("for a changed diagnosis", loss.of_change) for loss in meaningful]
-    privacy = account.privacy
-    for loss, budget in ((account.whole_site, privacy.budget), (account.training, privacy.patient_budget)):
-        if loss and loss.is_meaningful and loss.of_repeats:
-            most = min(loss.of_repeats, budget.epsilon) if budget else loss.of_repeats
-            further.append(("if the hub repeats rounds", most))
+    further += [
+        ("if the hub repeats rounds", account.epsilon_with_repeats(loss)) for loss in meaningful if loss.of_repeats
+    ]
     if account.protects_training and shared_noise.settings_of(account.plan):
         further.append(("if all other sites collude", shared_noise.epsilon_alone(account.plan)))
     large = [f"{epsilon:.3g} {when}" for when, epsilon in further if epsilon and epsilon > MEANINGFUL_EPSILON]

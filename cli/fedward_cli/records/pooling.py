@@ -159,9 +159,12 @@ class Pool:
                     scored(metric, self._label(name), share, statistic="pooled", error_bound=errors.get(metric) or None)
                     for metric, share in noisy.decision_scores(sums, threshold).items()
                 ]
-        means = {name: mean for name, sums in summary.means.items() if (mean := noisy.mean_score(sums))}
-        found = [scored(*split_name(name, self._regions), mean) for name, mean in means.items()]
-        return [*self._with_means_of_classes(of_classes), *found]
+        found = list(self._with_means_of_classes(of_classes))
+        for name, sums in summary.means.items():
+            if mean := noisy.mean_score(sums):
+                lacking = tuple(each for each, part in self._sites.items() if name not in part.summaries.noisy.means)
+                found.append(scored(*split_name(name, self._regions), mean, mean_without=() if site else lacking))
+        return found
 
     def _mean(self, site: str, name: str, parts: Sequence[SiteEvaluation]) -> Score:
         metric, label = split_name(name, self._regions)

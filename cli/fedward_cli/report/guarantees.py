@@ -43,17 +43,21 @@ def notes(result: Result) -> Iterator[str]:
         colluding = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
         yield f"A training patient's ε is that of this job's planned rounds{colluding}."
     if network.has_initial_weights:
-        yield "The job started from supplied weights. No ε here covers what they had learnt, also of these patients."
+        yield (
+            "The job started from supplied weights. Nothing in this job protects the patients on whom those weights "
+            "were trained, even if they took part again."
+        )
     yield "Without differential privacy, updates and weights can reveal which patients took part, and more."
     scores = _loss(network.score_loss) if network.score_loss else None
     is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
     if scores and scores.is_meaningful and not is_foreign:
-        yield (
-            f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)}). "
-            "No ε covers the counts of cases, or settings that follow from the sites' statistics."
-        )
+        yield f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)})."
     else:
-        yield "No ε covers the scores and counts, or settings that follow from the sites' statistics."
+        yield "The scores have no privacy guarantee, so they can reveal facts about single patients."
+    yield (
+        "Numbers of cases were sent without noise, and have no privacy guarantee. The same holds for any statistics "
+        "of the hospitals' data from which the job's settings were chosen."
+    )
 
 
 def _patient_loss(site: SiteResult, network: Network) -> Loss | None:

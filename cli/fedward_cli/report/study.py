@@ -31,12 +31,14 @@ class StudySection:
     """The parts of report and model card that describe the study.
 
     Attributes:
-        statement: name and text of each field of the plan's `study`.
+        introduction: where `statement` comes from, or why there is none.
+        statement: name and text of each field of the plan's `study`; empty if none is known.
         flow: the cases by site and split.
         notes: on `flow`.
         missing: what Fedward has no record of.
     """
 
+    introduction: str
     statement: Sequence[tuple[str, str]]
     flow: Table
     notes: Sequence[str]
@@ -66,12 +68,21 @@ class _Group:
 
 def study_section(result: Result, board: list[SplitScores], settings: Mapping[str, str]) -> StudySection:
     """Describe a run's study, given the fields of its plan; none if the folder lacks the plan."""
-    absent = "not stated" if settings else "unknown, because this folder lacks the plan"
+    stated = {name: settings.get(f"study.{name}") for name in ("title", "purpose", "contact", "ethics")}
+    statement = []
+    if any(stated.values()):
+        introduction = "The researcher described the study to the hospitals as follows. Fedward cannot check this."
+        statement = [(name, text or "not stated") for name, text in stated.items()]
+    elif settings:
+        introduction = 'The job states no title, purpose, contact or ethics approval. They belong in its field "study".'
+    else:
+        introduction = "The study's title and purpose are unknown, because this folder lacks the plan."
     missing = [*_OF_EVERY_STUDY, *([_OF_A_CLASSIFIER] if result.roc else []), _FORMALITIES]
     if "study.ethics" not in settings:
         missing.append("The ethics approval.")
     return StudySection(
-        statement=[(name, settings.get(f"study.{name}", absent)) for name in ("title", "purpose", "contact", "ethics")],
+        introduction=introduction,
+        statement=statement,
         flow=_flow(result, board),
         notes=list(_notes(result, board)),
         missing=missing,

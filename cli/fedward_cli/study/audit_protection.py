@@ -67,7 +67,7 @@ class Protection:
             loss = Loss(self.noise.epsilon, self.noise.delta, self.noise.epsilon_of_change)
             yield "Held-out patients", _rated(loss, f"; {change_of(loss)}")
         if initial := self.terms.get("initial"):
-            yield "First weights", f"supplied ({initial[:12]}); no ε covers what they had learnt"
+            yield "First weights", f"supplied ({initial[:12]}); what they reveal of patients is not limited"
 
     def _updates(self) -> Iterator[str]:
         allowed = f", of at most {self.terms['most_updates']}" if self.terms else ""

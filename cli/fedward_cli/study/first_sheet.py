@@ -181,10 +181,19 @@ def _noise(account: Account) -> Iterator[str]:
     yield f"Between two diagnoses, they can go from 50 % to {certainty(of_change)}."
     yield "This holds even if they know the data of all other patients."
     yield f"The limit can fail with a chance (δ) of about 1 in {1 / max(loss.delta for loss in losses):,.0f}."
+    yield from _repeated_rounds(account, epsilon)
     if account.protects_training and shared_noise.settings_of(account.plan):
         yield "It holds only if the other hospitals add their part of the noise."
     if account.sends_exact_vote or account.scores_exact_layers:
         yield "A part of them has no noise; see the second sheet."
+
+
+def _repeated_rounds(account: Account, planned: float) -> Iterator[str]:
+    most = max(map(account.epsilon_with_repeats, _protections(account)))
+    if math.isinf(most):
+        yield "If the hub repeats parts of the training, ε rises."
+    elif most > planned and f"{most:.3g}" != f"{planned:.3g}":
+        yield f"If the hub repeats parts of the training, ε can rise to {most:.3g}."
 
 
 def certainty(epsilon: float) -> str:

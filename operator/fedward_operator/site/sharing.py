@@ -50,7 +50,8 @@ def shared_of(dataset: Dataset, result: InspectedDataset, min_cases: int) -> Sha
     min_cases = dataset.min_cases(min_cases)
     if dataset.share == "none":
         return None
-    if dataset.share == "name" or result.cases is None or result.cases < min_cases:
+    has_few_patients = is_small_group(result.patients or 0, min_cases)
+    if dataset.share == "name" or result.cases is None or result.cases < min_cases or has_few_patients:
         return SharedDataset(name=dataset.name)
     statistics = result.shared.statistics if result.shared else None
     if dataset.share == "counts" or statistics is None or statistics.patients < min_cases:

@@ -68,6 +68,12 @@ def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
     assert [float(each) for each in re.findall(r"at most ([\d.]+) %", noise)] == pytest.approx([73.2, 89.6], abs=0.15)
 
 
+@pytest.mark.parametrize(("budget", "most"), [(None, ["13.2"]), ({"epsilon": 9}, ["9"]), ({"epsilon": 8}, [])])
+def test_the_signed_sheet_says_how_far_repeated_rounds_can_raise_epsilon(budget, most):
+    noise = dict(review(subject(private(8), policy(privacy={"patientBudget": budget}))).for_patients)["Noise"]
+    assert re.findall(r"can rise to ([\d.]*\d)", noise) == most
+
+
 @pytest.mark.parametrize("budget", [None, {"epsilon": 8, "delta": 1e-4}])
 def test_a_limit_for_single_jobs_and_each_large_epsilon_get_a_warning(budget):
     found = review(subject(private(8), policy(privacy={"evaluation": {"maxEpsilon": 8}, "patientBudget": budget})))

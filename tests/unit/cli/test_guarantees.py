@@ -235,9 +235,9 @@ def test_the_model_card_says_what_its_epsilon_leaves_out(tmp_path):
     masked = {"aggregation": {"secure": True}, "rounds": {"quorum": 3}}
     card = card_of(tmp_path, head({"targetEpsilon": 8}, model={"initial": "a" * 64}, **masked))
     assert "each training patient, ε = 8, δ = 1e-05 (19.1 for a changed diagnosis)" in card
-    assert "No ε here covers what they had learnt" in card
+    assert "Nothing in this job protects the patients on whom those weights were trained" in card
     assert "a sum of as few as 3 of the 5 sites" in card
-    assert "No ε covers the scores" in card
+    assert "The scores have no privacy guarantee" in card
 
 
 @pytest.mark.parametrize(

@@ -29,6 +29,8 @@ from fedward_protocol.classifier import given_thresholds
 from fedward_protocol.plan import Plan
 from fedward_protocol.scores.estimates.histograms import histograms, protect
 from fedward_protocol.scores.estimates.means import summarise
+from fedward_protocol.scores.estimates.noisy import NoisySummary
+from fedward_protocol.scores.estimates.noisy_sums import NoisySums, mean_contributions
 from fedward_protocol.scores.summaries import Summaries
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -206,6 +208,36 @@ def test_a_site_whose_scores_cover_only_some_slices_is_named(tmp_path, distances
     for text in texts(tmp_path):
         assert ("Cases at south have a Dice but no HD95" in text) == is_named
         assert "Cases at north" not in text
+
+
+def with_noise(patients, *metrics):
+    sums = mean_contributions(np.full(patients, 0.7), np.arange(patients)).sum(axis=0)
+    summary = NoisySummary(dict.fromkeys(metrics, NoisySums(tuple(sums), 1.0)))
+    return {"summaries": Summaries(noisy=summary).message()}
+
+
+@pytest.mark.parametrize("withheld", ["dice_wt", "dice"])
+def test_a_mean_of_noisy_scores_names_the_site_that_it_lacks(tmp_path, withheld):
+    metrics = {"surface_dice", "dice", "dice_wt"}
+    # The noise hides the scores of east, but its patients are in the means.
+    tests = {"north": with_noise(40, *metrics), "east": with_noise(2, *metrics)}
+    tests["south"] = with_noise(40, *metrics - {withheld})
+    evaluation = {"noise": {"epsilon": 8}, "metric": "surface_dice"}
+    result = ended(tmp_path, {}, tests, model={"network": {"name": "UNet"}}, evaluation=evaluation)
+    assert [(each.site, each.mean_without) for each in result.scores if each.mean_without] == [("", ("south",))]
+    for text in texts(tmp_path):
+        assert ("leave out south," if withheld == "dice" else ", without south") in text
+
+
+def test_the_means_name_a_site_that_released_only_its_check_of_labels(tmp_path):
+    ended(tmp_path, {"north": per_case(dice=[0.7, 0.8, 0.9]), "south": {"summaries": {"label_check": {}}}})
+    assert all("the means leave out south" in text for text in texts(tmp_path))
+
+
+def test_a_job_without_a_study_is_not_said_to_have_described_one(tmp_path):
+    ended(tmp_path, {"north": plain(dice=0.7)})
+    for text in texts(tmp_path)[1:]:
+        assert ("states no title" in text, "to the hospitals" in text) == (True, False)
 
 
 def test_a_gain_over_training_alone_names_the_site_that_it_lacks(tmp_path):

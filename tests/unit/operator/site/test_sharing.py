@@ -157,6 +157,12 @@ def test_only_what_the_policy_allows_is_shared(share, min_cases, fields):
     assert shared_of(sharing(share).datasets[0], RESULT, min_cases) == SharedDataset(name="brats", **fields)
 
 
+@pytest.mark.parametrize(("patients", "cases"), [(4, None), (5, 120)])
+def test_the_number_of_cases_is_shared_only_of_enough_patients(patients, cases):
+    result = RESULT.model_copy(update={"patients": patients})
+    assert shared_of(sharing("counts").datasets[0], result, 5).cases == cases
+
+
 @pytest.mark.parametrize(
     ("spec", "is_shared"), [(sharing(), True), (sharing(min_cases=50), False), (sharing("counts"), False)]
 )
