@@ -55,6 +55,8 @@ def read_json(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> Any:
         detail = f"is invalid JSON at line {error.lineno}, column {error.colno}: {error.msg}"
         if text[: error.pos].rstrip().endswith(",") and text.startswith(("}", "]"), error.pos):
             detail += "; remove the comma before it"
+        else:
+            detail += '; check its braces, commas and double quotes against this form: {"a": "text", "b": 1}'
     except _RepeatedKeyError as error:
         detail = f"repeats a key with another value{_lines_of(error.args[0], text)}; keep one of them"
     except RecursionError:

@@ -52,7 +52,7 @@ class UndescribedError(ExplainedError):
         self, cause: str, suggest: Callable[[], Iterable[Choice]], advice: str = "", *, has_masks: bool = True
     ) -> None:
         detail = f"{cause}; {advice}run `fedward data check` at the site for a description to paste into dataset.json"
-        remedy = "save the description that fits as dataset.json in the folder, or add its fields to that file:"
+        remedy = "choose one of the lines in braces below, and put it into a file dataset.json in the folder:"
         super().__init__(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{cause}; {advice}{remedy}")
         self.has_masks = has_masks
         self._suggest = suggest

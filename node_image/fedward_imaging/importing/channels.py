@@ -198,7 +198,8 @@ def _only_stack(
     if not stacks:
         raise DicomError(
             f"a study has no usable series for the channel {name}; export it as part of that study, or widen its "
-            "rule. To import patients who have no such scan, add optional: true to the rule"
+            "rule. If the patient has no such scan, an import needs optional: true in the rule, and a prediction needs "
+            "a model that was trained with training.channelDropout"
         )
     if len(stacks) == 1:
         return stacks[0]

@@ -96,6 +96,11 @@ def _uncrop(file: ImageFile, grid: Grid) -> NDArray[Any] | None:
     return whole if np.count_nonzero(inside) == drawn else None
 
 
+def _shown_size(shape: tuple[int, ...]) -> str:
+    width, height, slices = shape
+    return f"{width} × {height} pixels" if slices == 1 else f"{width} × {height} × {slices} voxels"
+
+
 def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> str:
     values, affine = turn_like(file.values, file.grid.affine, reference.grid.affine)
     shape = values.shape[:3]
@@ -114,7 +119,8 @@ def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> st
             "nibabel.Nifti1Image(values, other.affine)"
         )
     if shape != wanted:
-        return f"{name} has {shape} voxels, but {other} has {wanted}; resample one of them to the size of the other"
+        remedy = "check that they belong together, and resample one of them to the size of the other"
+        return f"{name} has {_shown_size(shape)}, but {other} has {_shown_size(wanted)}; {remedy}"
     if _fit(file.values, file.qform, reference.qform, wanted) is not None:
         return f"{name} and {other} agree in qform but not in sform; if they fit voxel by voxel, copy the sform"
     apart = distance(affine, reference.grid.affine, wanted)

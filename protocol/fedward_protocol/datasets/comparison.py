@@ -177,8 +177,8 @@ def _label_names(sites: _Sites, labels: _Labels) -> Iterator[Difference]:
     for names, lacking in missing.items():
         message = f"labels of other sites are not declared at {listed(lacking)}: {listed(names)}"
         remedy = (
-            'Use the same names in every dataset.json, and list labels that a site has not drawn under "undrawn"; '
-            "or set data.regions to the labels that all sites have."
+            'Give the same names under "labels" in each site\'s dataset.json. A site that has not drawn a label also '
+            'lists it under "undrawn". To learn only the common labels, name them in the job\'s data.regions.'
         )
         yield Difference(NoticeCode.LABELS_DIFFER, tuple(lacking), message, remedy)
 

@@ -20,6 +20,7 @@ pytestmark = pytest.mark.torch
 
 IMAGE = np.rint(models.draw()[0])
 STUDY = {"StudyInstanceUID": "1.2.3", "FrameOfReferenceUID": "1.2.4"}
+OPTIONAL_ADC = "channels: {dwi: {description: dwi}, adc: {description: adc, optional: true}}"
 
 
 @pytest.fixture(autouse=True)
@@ -60,6 +61,25 @@ def test_rules_choose_the_channels_and_the_seg_equals_the_result_for_nifti(capsy
     assert [segment.SegmentLabel for segment in seg.SegmentSequence] == list(models.REGIONS)
     assert seg.ReferencedSeriesSequence[0].SeriesInstanceUID == series[0].SeriesInstanceUID
     assert seg.DeviceSerialNumber == hashlib.sha256((model / "model.safetensors").read_bytes()).hexdigest()
+
+
+@pytest.mark.parametrize(("present", "absent"), [("dwi", "adc"), ("adc", "dwi")])
+def test_a_study_without_a_channel_gives_what_its_nifti_gives_with_a_note(present, absent):
+    channels = ("dwi", "adc")
+    series = write_series("study", IMAGE, OBLIQUE, "MR", SeriesDescription=present, **STUDY)
+    save(Path(f"nifti/a_000{channels.index(present)}.nii.gz"), IMAGE, OBLIQUE)
+    Path("rules.yaml").write_text(OPTIONAL_ADC)
+    assert predict(untrained(channels, channelDropout=0.15), "study", "nifti", "--out=out", "--rules=rules.yaml") == 0
+    assert np.array_equal(label_map("out/study_series1.seg.dcm", series), voxels("out/a.nii.gz"))
+    assert all(f"has no {absent}" in row["note"] for row in table(Path("out")))
+
+
+def test_an_optional_channel_is_still_needed_by_a_model_that_always_had_it():
+    write_series("study", IMAGE, OBLIQUE, "MR", SeriesDescription="dwi", **STUDY)
+    Path("rules.yaml").write_text(OPTIONAL_ADC)
+    assert predict(untrained(("dwi", "adc")), "study", "--out=out", "--rules=rules.yaml") == 1
+    (row,) = table(Path("out"))
+    assert "training.channelDropout" in row["note"]
 
 
 @pytest.mark.parametrize("removed", ["rtstruct", "seg"])

@@ -63,10 +63,9 @@ def declared_cases(description: Description, files: Sequence[Path]) -> CaseList:
 
 def no_case_found(root: Path, description: Description, files: Sequence[Path]) -> RefusedError:
     """Return the error for a folder in no known layout, with descriptions to paste if it has images."""
-    cause = f"no case found among {count_kinds(files)}"
+    cause = f"no scan with a matching mask was found among {count_kinds(files)}"
     advice = (
-        "expected a dataset.json, or masks that are named after their scans, as images/CASE.png and masks/CASE.png. "
-        "Give the folder that holds both. "
+        "give the folder that holds both, as images/CASE.png and masks/CASE.png, or one with a dataset.json. "
         "For DICOM, run `fedward data import` first. For a program that reads its own data, set format: files"
     )
     images = image_files(files)
@@ -78,7 +77,10 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
         return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, detail)
     if not images:
         return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")
-    advice = "" if has_masks else f"{advice}. To classify, name a target with --target. To segment, "
+    if has_masks:
+        advice = "give each mask the file name of its scan, or "
+    else:
+        advice += ". To classify, give the table's column of classes with --target. If the masks are in this folder, "
     return UndescribedError(cause, Suggestions(description, files).for_unpaired, advice, has_masks=has_masks)
 
 

@@ -23,8 +23,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _REMEDY = (
-    'Scores would then be too high. Declare the patients with "patientPattern" or "patients" in dataset.json, '
-    "or set data.patientPattern; see docs/how-to/data.md#patients."
+    'Scores would then be too high. Declare the patients in dataset.json: {"patientPattern": "^(P[0-9]+)"} '
+    "groups P01_a with P01_b. See docs/how-to/data.md#patients."
 )
 _SHARED_FOLDER = "cases that share a folder may belong to the same patient and end up in different splits"
 

@@ -9,8 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder
+from fedward_imaging.datasets.refusals import with_example
 from fedward_imaging.datasets.splits.patients import case_patients, group_cases
 from fedward_imaging.datasets.splits.split_files import follow_split_json
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
@@ -99,7 +101,7 @@ def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Ent
             f"the data set's split puts {len(both)} of its patients in both training and validation; "
             "move all cases of a patient into the same split"
         )
-        raise RefusedError(Reason.MALFORMED, detail)
+        raise with_example(RefusedError(Reason.MALFORMED, detail), listed(sorted(both)))
     return entries
 
 

@@ -21,6 +21,10 @@ from fedward_imaging.memory import Budget, memory_budget
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.reasons import Reason, RefusedError
 
+_NAME_VALUES = (
+    'name every value in dataset.json, as in {"labels": {"liver": 1, "tumour": 2}}, or remove it from the masks'
+)
+
 
 def check(
     folder: Folder, channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1
@@ -68,7 +72,7 @@ def check_each(
     for index, each in enumerate(found):
         if each.problem is None and each.values is not None and (doubt or each.values - known):
             stray = _listed(each.values - known)
-            detail = f"a label map has values that are no labels: {stray}; relabel it, or name them in dataset.json"
+            detail = f"a mask holds {stray}, for which the data set has no name; {_NAME_VALUES}"
             found[index] = Checked(each.case, each.values, doubt or RefusedError(Reason.LABEL_CONVENTION, detail))
     return _mark_copies(found)
 
@@ -159,15 +163,16 @@ def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]
     """
     strange = [values - known for values in found if values - known]
     present = frozenset().union(*found)
-    detail, advice = "", "relabel these maps, or correct data.format or dataset.json"
+    detail, advice = "", _NAME_VALUES
     if folder.labels == RELEASES.get(folder.format):
+        advice += ". If they are of another BraTS release, correct data.format"
         enhancing, rival, other = (3, 4, "brats2021") if folder.format == "brats2023" else (4, 3, "brats2023")
         if rival in present and enhancing not in present:
             detail = f"there is label {rival} and no label {enhancing}"
             advice = f"if {rival} is the enhancing tumour, set data.format to {other}; else give labels in dataset.json"
     if not detail and 2 * len(strange) > len(found):
-        detail = f"{len(strange)} of {len(found)} label maps hold {_listed(frozenset().union(*strange))}"
-        detail += ", which the data set's labels do not include"
+        detail = f"{len(strange)} of {len(found)} masks hold {_listed(frozenset().union(*strange))}"
+        detail += ", for which the data set has no name"
     if not detail and found and present <= {0}:
         detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"
     return RefusedError(Reason.LABEL_CONVENTION, f"{detail}; {advice}") if detail else None

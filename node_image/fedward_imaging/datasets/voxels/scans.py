@@ -106,7 +106,7 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     """Read a case's images, and place its labels on their grid."""
     findings = set(label_map.findings)
     image, reference = _read_channels(case, channels, findings)
-    aligned = align(label_map.file, reference, ("the label map", channels[0]), findings)
+    aligned = align(label_map.file, reference, ("the mask", "its scan"), findings)
     labels = np.asfortranarray(reference.grid.to_ras(aligned[..., 0]), np.uint16)
     if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
         labels = labels.copy(order="F")

@@ -253,7 +253,7 @@ LABELS = {
     "an organ without regions": (lambda root: organ(root, "nnunet"), {"modalities": ["ct"]}, "set data.regions"),
 }
 FORMATS = {
-    "scans of another kind": (make_scans, {}, "among 3 .dcm files; expected a dataset.json"),
+    "scans of another kind": (make_scans, {}, "among 3 .dcm files; give the folder that holds both"),
     "a list of nothing": (lambda root: write_list(root, [1]), {}, "must have"),
     "a list without an end": (lambda root: (root / "dataset.json").write_text("[" * 100_000), {}, "32 levels"),
     "two lists": (lambda root: [write_list(root / name, {}) for name in "ab"], {}, "several data sets"),
