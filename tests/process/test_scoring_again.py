@@ -1,6 +1,9 @@
 """Scoring a model again on the same patients gives the same numbers, also where their data suggest other settings."""
 
+import csv
+import json
 import os
+import shutil
 
 import numpy as np
 import pytest
@@ -48,6 +51,19 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     again = score_again(tmp_path / "first/model.safetensors", south, tmp_path / "again")
 
     assert scores_at("south", again) == scores_at("south", read_result(tmp_path / "first"))
+    assert "ScoredAfterTraining" not in {each.reason for each in again.problems}
+
+    # A copy of north validates on two of its training patients, with weights that have passed through the second run.
+    table = (tmp_path / "first/run/trainers/north/cases.csv").read_text("utf-8-sig")
+    held_out = [row["case"] for row in csv.DictReader(table.splitlines()) if row["split"] == "validation"]
+    trained = sorted({f"patient{number}" for number in range(8)}.difference(held_out))
+    copy = shutil.copytree(tmp_path / "north", tmp_path / "copy")
+    (copy / "split.json").write_text(json.dumps({"training": trained[2:], "validation": trained[:2] + held_out}))
+
+    score_again(tmp_path / "again/bundle/models/model.safetensors", f"--site=east={copy}", tmp_path / "third")
+
+    warning = f"trained on 2 of the {2 + len(held_out)} validation patients at east"
+    assert warning in (tmp_path / "third/report.html").read_text()
 
 
 @pytest.mark.usefixtures("classification_server")

@@ -98,12 +98,20 @@ def data_folders_of(run: Folder) -> dict[str, Path]:
     return parse(_Attempt, run.attempt.read_bytes(), str(run.attempt)).data or {}
 
 
-def sites_that_trained(weights: Path) -> dict[str, Path | None]:
-    """Return the sites that are known to have trained some weights, each with its data folder if the run was local."""
+def run_of(weights: Path) -> Folder | None:
+    """Return the run that delivered some weights, if they still lie in its folder or in its bundle."""
     if weights.match(_WEIGHTS):
         bundle = weights.absolute().parent.parent
         if _delivered(run := Folder(bundle.parent), bundle):
-            weights = run.model
+            return run
+    run = Folder(weights.parent)
+    return run if weights.name == MODEL and _has_plan(run) else None
+
+
+def sites_that_trained(weights: Path) -> dict[str, Path | None]:
+    """Return the sites that are known to have trained some weights, each with its data folder if the run was local."""
+    if run := run_of(weights):
+        weights = run.model
     earlier = earlier_model(weights)
     if earlier is None:
         return {}

@@ -7,14 +7,17 @@ import secrets
 from collections.abc import Iterator
 from pathlib import Path
 
+from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import data_folders_of, run_of
 from fedward_cli.records import Problem
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 
 DATA_CHANGED = "DataChanged"
+SCORED_AFTER_TRAINING = "ScoredAfterTraining"
 
 
 def key_file(folder: Folder) -> Path:
@@ -23,10 +26,16 @@ def key_file(folder: Folder) -> Path:
 
 
 def ensure_key(folder: Folder) -> None:
-    """Create the key at a run's first start. Unlike its certificates, it is never replaced."""
-    if not key_file(folder).exists():
-        with replacing(key_file(folder), mode=0o600) as file:
-            file.write(secrets.token_bytes(KEY_NBYTES))
+    """Create the key at a run's first start. Unlike its certificates, it is never replaced.
+
+    A run that starts from another run's model takes that run's key, so that their cohorts can be compared.
+    """
+    if key_file(folder).exists():
+        return
+    earlier = [key_file(run) for run in _earlier_runs(folder) if os.access(key_file(run), os.R_OK)]
+    key = earlier[0].read_bytes() if earlier else b""
+    with replacing(key_file(folder), mode=0o600) as file:
+        file.write(key if len(key) == KEY_NBYTES else secrets.token_bytes(KEY_NBYTES))
 
 
 def cohort_variables(folder: Folder) -> dict[str, str]:
@@ -38,5 +47,57 @@ def cohort_variables(folder: Folder) -> dict[str, str]:
 def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield how each site's data have changed since the run began."""
     for site in plan.sites:
-        for note in CohortFolder.of_trainer(folder.trainer(site)).read_fixed().notes():
+        for note in _cohort(folder, site).notes():
             yield Problem(reason=DATA_CHANGED, detail=note, site=site)
+
+
+def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
+    """Yield a warning for each split of a site in which patients have trained `model.initial` in a local run."""
+    scans: set[str] = set()
+    names: set[tuple[Path, str]] = set()
+    for run in _earlier_runs(folder):
+        try:
+            for data, member in _training_cases(run):
+                scans.add(member.image)
+                # In another data folder the same name is another patient, but the same scan is not.
+                names.add((data, member.patient))
+        except (InputError, OSError, ValueError):
+            detail = (
+                "the folder of a run that trained model.initial is damaged, so it is not known whether the scored "
+                "patients have trained the model"
+            )
+            yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
+    scans.discard("")
+    folders = data_folders_of(folder)
+    for site in plan.sites:
+        cohort = _cohort(folder, site)
+        present = [each for each in cohort.members if not each.has_left]
+        learnt = [each for each in present if each.image in scans or (folders.get(site), each.patient) in names]
+        for part in ("validation", "test"):
+            if patients := {each.patient for each in learnt if each.part == part}:
+                detail = (
+                    f"the model of model.initial was trained on {len(patients)} of the {cohort.patients(part)} {part} "
+                    f"patients at {site}, so their scores are too good; score it on other patients, or train without "
+                    "model.initial"
+                )
+                yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
+
+
+def _cohort(run: Folder, site: str) -> Cohort:
+    return CohortFolder.of_trainer(run.trainer(site)).read_fixed()
+
+
+def _training_cases(run: Folder) -> Iterator[tuple[Path, Member]]:
+    """Yield each case that a run has trained on, with its site's data folder."""
+    if run.read_plan().rounds.count:
+        for site, data in data_folders_of(run).items():
+            yield from ((data, each) for each in _cohort(run, site).members if each.part == "training")
+
+
+def _earlier_runs(folder: Folder) -> Iterator[Folder]:
+    """Yield the run whose model this one started from, then the run before that one, and so on."""
+    seen = {folder.out.resolve()}
+    while folder.weights.is_symlink() and (run := run_of(folder.weights.readlink())) and run.out not in seen:
+        seen.add(run.out)
+        yield run
+        folder = run

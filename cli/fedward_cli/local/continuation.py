@@ -13,7 +13,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.local.attempts import has_same_data
-from fedward_cli.local.cohorts import cohort_notes
+from fedward_cli.local.cohorts import cohort_notes, scored_after_training
 from fedward_cli.records import (
     BASELINES,
     CONFIGURATION,
@@ -144,6 +144,7 @@ def _archive(folder: Folder, plan: Plan) -> Path:
 def consequences(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield what a reader of a continued run's results must know: changed data, schedule jumps and repeated tests."""
     yield from cohort_notes(folder, plan)
+    yield from scored_after_training(folder, plan)
     optimizer = plan.training.optimizer
     earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
     for result in sorted(earlier, key=lambda each: each.rounds_planned):
