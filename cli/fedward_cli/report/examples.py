@@ -102,7 +102,7 @@ def _with_square_pixels(values: NDArray[Any], height: float, width: float) -> ND
     axis = -2 if height > width else -1
     stretch = min(max(height / width, width / height), _MOST_STRETCH)
     count = round(stretch * values.shape[axis])
-    return values.take(np.arange(count) * values.shape[axis] // count, axis=axis)
+    return np.asarray(values.take(np.arange(count) * values.shape[axis] // count, axis=axis))
 
 
 def _png(scan: NDArray[Any], regions: NDArray[Any]) -> str:
