@@ -108,7 +108,10 @@ def invite(
     # `revoked` is not applied, so that a revocation at this moment stays.
     if spec.pop("revoked", False):
         command = f"""kubectl patch federatedsite {site} --type=merge -p '{{"spec":{{"revoked":false}}}}'"""
-        raise ClusterError(f"{site} was revoked; to readmit it, first run: {command}")
+        raise ClusterError(
+            f"{site} was revoked; to readmit it, first run: {command}\n"
+            "That also makes its old key valid again. If the key may be stolen, invite the hospital under a new name."
+        )
     spec |= {name: value for name, value in (("displayName", display_name), ("approval", approval)) if value}
     is_manual, home = spec.get("approval") == "manual", within(naming.site_namespace(site))
     if is_manual and find(run, "serviceaccount", MEMBER, naming.site_namespace(site)) is not None:
