@@ -57,15 +57,15 @@ METRICS = (
     Metric("mae", "MAE", "minimize", _NOT_NEGATIVE),
     Metric("mse", "MSE", "minimize", _NOT_NEGATIVE),
     Metric("rmse", "RMSE", "minimize", _NOT_NEGATIVE),
-    Metric("error", "error", "minimize"),
+    Metric("error", "error", "minimize", synonyms=("brier", "assd")),
     Metric("loss", "loss", "minimize"),
-    Metric("log_loss", "log loss", "minimize", _NOT_NEGATIVE),
+    Metric("log_loss", "log loss", "minimize", _NOT_NEGATIVE, synonyms=("logloss", "nll", "cross_entropy")),
 )
 """The most relevant first. Of several in one name the last counts: dice_loss is a loss."""
 
 _BY_NAME = {metric.name: metric for metric in METRICS}
 _BOOKKEEPING = frozenset({"epoch", "step", "steps", "runtime", "second", "seconds", "time", "lr"})
-_INVERSIONS = frozenset({"neg", "negative", "negated", "minus", "inv", "inverse", "reduction", "improvement"})
+_INVERSIONS = frozenset({"neg", "negative", "negated", "minus", "inv", "inverse", "reduction", "improvement", "skill"})
 """Words that may turn an error into a score to maximize, as in scikit-learn's neg_mean_squared_error."""
 
 

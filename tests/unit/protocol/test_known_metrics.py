@@ -11,6 +11,8 @@ from fedward_protocol.scores.known_metrics import METRICS, direction_of, split_n
         (["hd95", "hd95_wt", "val_loss", "dice_loss", "loss_dice", "valMAE", "meanHausdorff", "hd95_bone"], "minimize"),
         (["dice", "val_mean_dice", "surface_dice_et", "valAUROC", "meanIoU", "dice_bone_loss"], "maximize"),
         (["", "kappa", "glossary", "neg_mean_squared_error", "one_minus_loss"], None),
+        (["logloss", "val_nll", "crossEntropy", "brier_score", "assd"], "minimize"),
+        (["neg_brier_score", "brier_skill_score"], None),
     ],
 )
 def test_the_direction_follows_from_the_words_of_a_name_without_those_of_its_region(names, direction):
