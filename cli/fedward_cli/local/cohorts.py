@@ -11,7 +11,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, run_of
 from fedward_cli.records import Problem
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
@@ -53,18 +53,20 @@ def cohort_notes(folder: Folder, plan: Plan) -> Iterator[Problem]:
 
 def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
     """Yield a warning for each split of a site in which patients have trained `model.initial` in a local run."""
+    if not any(_cohort(folder, site).members for site in plan.sites):
+        return  # the program divides its cases itself
     scans: set[str] = set()
     names: set[tuple[Path, str]] = set()
     for run in _earlier_runs(folder):
         try:
-            for data, member in _training_cases(run):
+            for data, member in _training_cases(run, key_id(key_file(folder).read_bytes())):
                 scans.add(member.image)
                 # In another data folder the same name is another patient, but the same scan is not.
                 names.add((data, member.patient))
         except (InputError, OSError, ValueError):
             detail = (
-                "the folder of a run that trained model.initial is damaged, so it is not known whether the scored "
-                "patients have trained the model"
+                "a run that trained model.initial has no comparable record of its patients, so it is not known whether "
+                "the scored patients have trained the model"
             )
             yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
     scans.discard("")
@@ -77,8 +79,8 @@ def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
             if patients := {each.patient for each in learnt if each.part == part}:
                 detail = (
                     f"the model of model.initial was trained on {len(patients)} of the {cohort.patients(part)} {part} "
-                    f"patients at {site}, so their scores are too good; score it on other patients, or train without "
-                    "model.initial"
+                    f"patients at {site}, judging by their scans or names, so their scores are too good; score it on "
+                    "other patients, or train without model.initial"
                 )
                 yield Problem(reason=SCORED_AFTER_TRAINING, detail=detail)
 
@@ -87,11 +89,18 @@ def _cohort(run: Folder, site: str) -> Cohort:
     return CohortFolder.of_trainer(run.trainer(site)).read_fixed()
 
 
-def _training_cases(run: Folder) -> Iterator[tuple[Path, Member]]:
-    """Yield each case that a run has trained on, with its site's data folder."""
+def _training_cases(run: Folder, key: str) -> Iterator[tuple[Path, Member]]:
+    """Yield each case that a run has trained on, with its site's data folder.
+
+    Raises:
+        ValueError: a site has no cohort with this `key_id`.
+    """
     if run.read_plan().rounds.count:
         for site, data in data_folders_of(run).items():
-            yield from ((data, each) for each in _cohort(run, site).members if each.part == "training")
+            cohort = _cohort(run, site)
+            if cohort.key != key:
+                raise ValueError(f"{site} has no cohort with this key")
+            yield from ((data, each) for each in cohort.members if each.part == "training")
 
 
 def _earlier_runs(folder: Folder) -> Iterator[Folder]:
