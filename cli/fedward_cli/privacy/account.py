@@ -87,6 +87,8 @@ class Account:
     def epsilon_with_repeats(self, loss: Loss) -> float:
         """Return the ε to which repeated rounds can raise one of these losses. It is infinite if it is not known."""
         budget = self.privacy.budget if loss is self.whole_site else self.privacy.patient_budget
+        if budget and loss is self.whole_site and budget.delta > loss.delta:
+            budget = None  # the gateway enforces it at its own δ, at which the same noise gives a smaller ε
         return min(loss.of_repeats or math.inf, budget.epsilon if budget else math.inf)
 
 
