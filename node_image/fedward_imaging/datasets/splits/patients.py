@@ -24,7 +24,7 @@ from fedward_protocol.reasons import Reason, RefusedError
 _BRATS_OR_BIDS = r"^(BraTS-\w+-\d+)-\d{3}$|^(sub-[^_]+)_"
 _REMEDY = (
     'Scores would then be too high. Declare the patients in dataset.json: {"patientPattern": "^(P[0-9]+)"} '
-    "groups the cases whose names begin with P and the same number. See docs/how-to/data.md#patients."
+    "groups cases by a leading P and number. See docs/how-to/data.md#patients."
 )
 _SHARED_FOLDER = "cases that share a folder may belong to the same patient and end up in different splits"
 
