@@ -31,7 +31,8 @@ _FLAIR = "t2f"
 def rows(source: str = "", out: str = "out/hospitals", wanted: str = "*") -> Iterator[Row]:
     if not source:
         sys.exit("name the folder above the data sets: python -m bench incomplete DATA")
-    for name, measure in (("heart", _sparse), ("head-neck", _sparse), ("brain", _without_sequence)):
+    measures = {"heart": _sparse, "head-neck": _sparse, "hippocampus": _sparse, "brain": _without_sequence}
+    for name, measure in measures.items():
         data, make_sites = DATA_SETS[name]
         if is_among(name, wanted):
             folder = Path(out, name).resolve()
