@@ -12,6 +12,8 @@ from tests.process.in_process import fedward
 from tests.unit.cli.scans import write_site
 from tests.unit.imaging.classification.factories import published_backbone, write_pictures
 
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.cohorts import key_file
 from fedward_cli.records import read_result
 
 pytestmark = [pytest.mark.process, pytest.mark.torch]
@@ -64,6 +66,14 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
 
     warning = f"trained on 2 of the {2 + len(held_out)} validation patients at east"
     assert warning in (tmp_path / "third/report.html").read_text()
+
+    # Without the first run's key its patients cannot be recognised, which must not pass for an absence of overlap.
+    key_file(Folder(tmp_path / "first")).unlink()
+
+    fourth = score_again(tmp_path / "first/model.safetensors", f"--site=east={copy}", tmp_path / "fourth")
+
+    (problem,) = (each for each in fourth.problems if each.reason == "ScoredAfterTraining")
+    assert "it is not known whether the scored patients have trained the model" in problem.detail
 
 
 @pytest.mark.usefixtures("classification_server")

@@ -5,7 +5,7 @@ import re
 
 import pytest
 from tests.unit.cli.test_guarantees import head
-from tests.unit.cli.test_review import script, subject
+from tests.unit.cli.test_review import NOISE, script, subject
 from tests.unit.operator.site.conftest import plan_for, policy
 from tests.unit.operator.site.test_terms import offering
 
@@ -72,6 +72,14 @@ def test_epsilon_is_explained_by_what_an_attacker_can_become_sure_of():
 def test_the_signed_sheet_says_how_far_repeated_rounds_can_raise_epsilon(budget, most):
     noise = dict(review(subject(private(8), policy(privacy={"patientBudget": budget}))).for_patients)["Noise"]
     assert re.findall(r"can rise to ([\d.]*\d)", noise) == most
+
+
+@pytest.mark.parametrize(("delta", "most"), [(1e-5, "7"), (1e-2, "9.37")])
+def test_a_budget_at_a_larger_delta_is_not_shown_as_the_limit_of_epsilon(delta, most):
+    # SciPy gives 9.37 at δ = 1e-5 for 90 updates with μ = 0.2 each.
+    terms = policy(privacy={"budget": {"epsilon": 7, "delta": delta}})
+    noise = dict(review(subject(head(privacy={"filters": [NOISE]}), terms)).for_patients)["Noise"]
+    assert re.findall(r"can rise to ([\d.]*\d)", noise) == [most]
 
 
 @pytest.mark.parametrize("budget", [None, {"epsilon": 8, "delta": 1e-4}])
