@@ -19,10 +19,13 @@ from mlflow import MlflowClient, MlflowException
 from mlflow.utils.rest_utils import verify_rest_response
 from tests.process.mlflow_proxy import FaultyProxy
 from tests.process.toy_federation import documents, federate
+from tests.unit.cli import runs
+from tests.unit.cli.test_report import add_example
 from tests.unit.cli.tracked import SITES, write_rounds
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import ModelRecord, Problem, Result, write_record
+from fedward_cli.report import write_report
 from fedward_cli.terminal.view import Lines
 from fedward_cli.tracking.mlflow_run import JOB_TAG, ROUND_TAG, RunLogger, TrackingError, explain
 
@@ -137,6 +140,19 @@ def test_a_run_has_parameters_metrics_times_files_and_status(out: Path, proxy: F
     assert (found.tags["fedward.best_round"], found.tags["fedward.job"]) == ("2", "research/toy")
     assert found.files() == {"plan.json", "model.safetensors", "report.html"}
     assert found.report() == "<p>report<span>(picture not uploaded)</span>"
+
+
+def test_the_uploaded_report_neither_has_scans_nor_says_so(out: Path, proxy: FaultyProxy, tmp_path: Path) -> None:
+    end(out)
+    add_example(runs.write(tmp_path, runs.result()), "north")
+    local = write_report(tmp_path).replace(out / "report.html").read_text()
+
+    logger(out, proxy).update(is_over=True)
+
+    uploaded = logged(out, proxy).report()
+    for sign in ("image/png", "shows slices", "contain patient data"):
+        assert sign in local
+        assert sign not in uploaded
 
 
 @pytest.mark.parametrize("state", ["Failed", "Stopped"])

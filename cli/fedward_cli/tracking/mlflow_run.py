@@ -162,6 +162,7 @@ class RunLogger:
 
 def _without_scans(report: str) -> str:
     """Remove the slices of patients from a report of any release; its charts are no `img` elements."""
+    report = re.sub(r"<span data-about-scans>.*?</span>", "", report)  # these sentences warn of the slices
     return re.sub(r"<img\b[^>]*>", "<span>(picture not uploaded)</span>", report)
 
 
