@@ -36,12 +36,15 @@ def choose_score_noise(draft: Draft, task: BuiltInTask, patients: int) -> None:
 
 
 def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
-    """Return a warning if the scores of a private automatic plan are exact only because a site cannot add the noise."""
+    """Return a warning if the scores of a private automatic plan are exact because of its metric or of a site."""
     task = plan.model.built_in_task
-    obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
-    if task is None or obstacle is None or plan.training.differential_privacy is None or plan.evaluation.noise:
+    if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
         return None
-    if not can_have_noise(task, plan.evaluation.metric, tuple(plan.data.regions or ())):
+    obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
+    metric = plan.evaluation.metric or task.default_metric
+    if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
+        obstacle = f"no noise can be added to {metric}; set evaluation.metric to {task.default_metric}"
+    if obstacle is None:
         return None
     return f"the scores leave without noise, so the job's ε does not cover them, because {obstacle}"
 

@@ -73,10 +73,11 @@ def test_the_gateways_decide_on_noisy_scores_whatever_the_image(statistics, data
         (["0.4.0", ""], {"training": PRIVATE}, "not reported"),
         (["0.4.0"], {"training": PRIVATE}, None),
         (["0.3.0"], {}, None),
-        (["0.3.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, None),
+        (["0.3.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, "set evaluation.metric to dice"),
+        (["0.4.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, "no noise can be added to hd95"),
     ],
 )
-def test_a_private_job_is_warned_if_only_a_site_keeps_the_noise_from_its_scores(versions, settings, cause):
+def test_a_private_job_is_warned_if_a_site_or_its_metric_keeps_the_noise_from_its_scores(versions, settings, cause):
     plan, _ = planned(VOLUMES, None, None, versions, **settings)
 
     warnings = cautions({"model": {"auto": {}}, "data": {}}, plan, None, capabilities=Capabilities.of_sites(versions))
