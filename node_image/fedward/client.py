@@ -66,8 +66,8 @@ class Federation:
     Attributes:
         site: this site's name.
         data: the folder of this site's data set, read-only.
-        training_cases: shown at the hub, which then refuses a larger number of samples; 0 if unknown. The hub receives
-            this and the next two when the iteration begins, which also marks the site as ready.
+        training_cases: shown at the hub; 0 if unknown. Without secure aggregation, the hub refuses a larger number of
+            samples. It receives this and the next three when the iteration begins, which also marks the site as ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
@@ -100,7 +100,7 @@ class Federation:
             patients: each case's patient, as text or a whole number.
 
         Raises:
-            RefusedError: there is no case, or not one patient for each.
+            RefusedError: there is no case, none in the job's cohort, or not one patient for each.
         """
         names = identifiers(patients, "patients")
         given = list(cases)
