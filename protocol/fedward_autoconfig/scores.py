@@ -41,12 +41,13 @@ def exact_scores_warning(plan: Plan, capabilities: Capabilities) -> str | None:
     if task is None or plan.training.differential_privacy is None or plan.evaluation.noise:
         return None
     obstacle = capabilities.obstacle_to(Capability.SCORE_NOISE)
+    causes = [] if obstacle is None else [str(obstacle)]
     metric = plan.evaluation.metric or task.default_metric
     if not can_have_noise(task, metric, tuple(plan.data.regions or ())):
-        obstacle = f"no noise can be added to {metric}; set evaluation.metric to {task.default_metric}"
-    if obstacle is None:
+        causes.append(f"no noise can be added to {metric}; set evaluation.metric to {task.default_metric}")
+    if not causes:
         return None
-    return f"the scores leave without noise, so the job's ε does not cover them, because {obstacle}"
+    return f"the scores leave without noise, so the job's ε does not cover them, because {', and '.join(causes)}"
 
 
 def _can_add_noise(draft: Draft, task: BuiltInTask) -> bool:

@@ -73,6 +73,7 @@ def test_the_gateways_decide_on_noisy_scores_whatever_the_image(statistics, data
         (["0.4.0", ""], {"training": PRIVATE}, "not reported"),
         (["0.4.0"], {"training": PRIVATE}, None),
         (["0.3.0"], {}, None),
+        (["0.3.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, "version 0.3"),
         (["0.3.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, "set evaluation.metric to dice"),
         (["0.4.0"], {"training": PRIVATE, "evaluation": {"metric": "hd95"}}, "no noise can be added to hd95"),
     ],
