@@ -118,6 +118,9 @@ class ControlPlane:
         """Start the scheduler."""
         self._start(
             *("kube-scheduler", f"--kubeconfig={self.admin_kubeconfig}", "--leader-elect=false", "--secure-port=0"),
+            # The scheduler can miss that a pod's claim was bound. By default it looks again after five minutes,
+            # which is longer than a test waits.
+            "--pod-max-in-unschedulable-pods-duration=5s",
         )
 
     def start_nodes(self, *names: str, gpus: int = 8) -> None:
