@@ -23,6 +23,7 @@ from scipy import ndimage
 from scipy.spatial.transform import Rotation
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.synthetic import mark_synthetic
 
 Volume = NDArray[np.floating]
 
@@ -172,6 +173,7 @@ def write_sites(
                 yield name
         (out / site.name / "README.md").write_text(_README, encoding="utf-8")
         (out / site.name / "split.json").write_text(json.dumps(split, indent=2) + "\n")
+        mark_synthetic(out / site.name)
     (out / "phantom.json").write_text(json.dumps(options))
 
 
