@@ -60,7 +60,7 @@ sites:
 
 # Registry that the images are pulled from, for example registry.example.org/fedward.
 imageRegistry: ""
-# The default tag is the version of the chart. A tag may include a digest: 0.5.0@sha256:...
+# The default tag is the version of the chart. A tag may include a digest: 0.6.0@sha256:...
 images:
   operator: {repository: fedward-operator, tag: ""}
   ingressProxy: {repository: fedward-ingress-proxy, tag: ""}

@@ -62,7 +62,7 @@ inspection:
 
 # Registry that the images are pulled from, for example registry.hospital.example/fedward.
 imageRegistry: ""
-# The default tag is the version of the chart. A tag may include a digest: 0.5.0@sha256:...
+# The default tag is the version of the chart. A tag may include a digest: 0.6.0@sha256:...
 images:
   operator: {repository: fedward-operator, tag: ""}
   gateway: {repository: fedward-gateway, tag: ""}
