@@ -71,6 +71,7 @@ class Federation:
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
+        traits: codes that qualify this site's scores in the report: `PatientsUndeclared` and `SlicesUndrawn`.
         test_cases: cases kept out of training and validation. `split` sets it; a job with `data.testFraction` needs it.
     """
 
@@ -78,6 +79,7 @@ class Federation:
         self.site, self.data = current.site, current.folders[0]
         self.training_cases, self.validation_cases, self.skipped_cases = training_cases, validation_cases, skipped_cases
         self.set_aside_cases = 0
+        self.traits: tuple[str, ...] = ()
         self.test_cases: int | None = None
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
@@ -135,7 +137,9 @@ class Federation:
         cases = {"training": self.training_cases, "validation": self.validation_cases, "skipped": self.skipped_cases}
         cases["set_aside"] = self.set_aside_cases
         processes = int(os.environ.get("WORLD_SIZE", "1"))
-        self._send(connected={"cases": cases, "is_main": self._is_main, "processes": processes})
+        self._send(
+            connected={"cases": {**cases, "traits": self.traits}, "is_main": self._is_main, "processes": processes}
+        )
 
     def _send(self, **message: Any) -> None:
         self._socket.sendall(json.dumps(message).encode() + b"\n")

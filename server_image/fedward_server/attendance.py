@@ -7,6 +7,7 @@ import logging
 from collections.abc import AsyncIterator
 from functools import partial
 
+from fedward_protocol.datasets.traits import known_traits
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.rpc import SUPPORTED, negotiate, peer_identity, to_message
 from fedward_protocol.scores.summaries import Summaries
@@ -138,8 +139,11 @@ def _joined(hello: pb.Hello, state: JobState, now: float) -> events.SiteJoined |
         validation=hello.validation_cases,
         skipped=hello.skipped_cases,
         set_aside=hello.set_aside_cases,
+        traits=known_traits(hello.traits),
     )
     site = state.sites[hello.site]
+    if site.cases is not None and cases == events.Cases(training=0, validation=0, skipped=0):
+        cases = site.cases  # a trainer that connects only to report its failure has counted nothing
     if site.cases == cases and site.failure is None:
         return None
     return events.SiteJoined(at=now, site=hello.site, cases=cases, software=hello.software[:_LONGEST_TEXT])

@@ -65,6 +65,7 @@ class Cases(Record):
     validation: int
     skipped: int
     set_aside: int = Field(0, exclude_if=lambda value: not value)
+    traits: tuple[str, ...] = Field((), exclude_if=lambda value: not value)
 
 
 class Event(Record):

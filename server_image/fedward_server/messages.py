@@ -317,8 +317,17 @@ def _site_status(state: JobState, connections: Connections, name: str) -> pb.Sit
         status.validation_cases = site.cases.validation
         status.skipped_cases = site.cases.skipped
         status.set_aside_cases = site.cases.set_aside
+        status.traits.extend(site.cases.traits)
     if verdict := state.label_verdicts.get(name):
-        status.label_check.CopyFrom(pb.LabelVerdict(reason=verdict.code, message=verdict.message))
+        status.label_check.CopyFrom(
+            pb.LabelVerdict(
+                reason=verdict.code,
+                message=verdict.message,
+                statement=verdict.statement,
+                remedy=verdict.remedy,
+                is_compared=verdict.is_compared,
+            )
+        )
     if connection.progress is not None:
         status.progress.CopyFrom(connection.progress)
     return status

@@ -104,7 +104,7 @@ def test_the_review_lists_all_that_the_audit_log_shows_leaving(study):
         if value is not None and fact not in STAYS_OR_NAMES_THE_JOB | CHOSEN_BY_THE_GATEWAY
     )
     listed = list(what_leaves(account_of(plan, "north", None)))
-    assert {fact for each in listed for fact in each.facts} - {"histograms", "reason"} == set(logged)
+    assert {fact for each in listed for fact in each.facts} - {"histograms", "reason", "traits"} == set(logged)
     for fact in ("digest", "samples", "loss", "metrics", "moments"):
         assert sum(each.most for each in listed if fact in each.facts) == logged[fact]
 

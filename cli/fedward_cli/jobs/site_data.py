@@ -68,8 +68,8 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
             continue
         if surveyed.account:
             say(visible(f"{site}: {surveyed.account.line()}"))
-        found.findings += _findings(site, surveyed.problems, "skipped")
-        found.findings += _findings(site, surveyed.notices, "affected")
+        found.findings += _findings(site, surveyed.problems, are_skipped=True)
+        found.findings += _findings(site, surveyed.notices)
         if surveyed.statistics:
             found.statistics[site] = surveyed.statistics
             found.usable[site] = (surveyed.inspection.complete, surveyed.patients)
@@ -95,7 +95,7 @@ def opt_out_findings(job: JobFile) -> Iterator[Finding]:
         try:
             folder = job.data_folder(site)
             if read_opt_outs(folder).lines:
-                yield from _findings(site, _opt_out_notices(folder, job.job.spec), "affected")
+                yield from _findings(site, _opt_out_notices(folder, job.job.spec))
         except UnreadableOptOutsError as error:
             yield Finding(DataWarning(code=error.reason, sites=(site,), message=error.detail))
         except (InputError, RefusedError):
@@ -125,9 +125,18 @@ def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
     ]
 
 
-def _findings(site: str, notices: list[Notice], effect: str) -> Iterator[Finding]:
+def _findings(site: str, notices: list[Notice], *, are_skipped: bool = False) -> Iterator[Finding]:
+    effect = "skipped" if are_skipped else "affected"
     for notice in notices:
         count = len(notice.cases)
         message = f"{notice.message}; {count} case{'' if count == 1 else 's'} {effect}" if count else notice.message
-        warning = DataWarning(code=notice.code, sites=(site,), message=message, remedy=notice.remedy)
+        warning = DataWarning(
+            code=notice.code,
+            sites=(site,),
+            message=message,
+            remedy=notice.remedy,
+            statement=notice.message,
+            skipped=count if are_skipped else 0,
+            affected=0 if are_skipped else count,
+        )
         yield Finding(warning, notice.cases, notice.setting)

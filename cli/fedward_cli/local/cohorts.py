@@ -11,12 +11,12 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.folders.trained_model import data_folders_of, run_of
 from fedward_cli.records import Problem
+from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id
 from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
 from fedward_protocol.files import replacing
 from fedward_protocol.plan import Plan
 
-DATA_CHANGED = "DataChanged"
 SCORED_AFTER_TRAINING = "ScoredAfterTraining"
 
 

@@ -43,7 +43,6 @@ from fedward_cli.observation.outcome import Ending, deliver, result_of
 from fedward_cli.observation.progress import of_status, with_preparation
 from fedward_cli.records import (
     BASELINES,
-    RESULT,
     WARNINGS,
     Problem,
     Result,
@@ -52,6 +51,7 @@ from fedward_cli.records import (
     read_result,
     write_record,
 )
+from fedward_cli.report.findings import write_result
 from fedward_cli.tasks import commands_for, commands_of
 from fedward_cli.terminal.view import View
 from fedward_cli.tracking.points import TensorBoard
@@ -463,8 +463,7 @@ class _Run:
 
     def _write(self, ending: Ending) -> Result:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
-        write_record(self.folder.out / RESULT, result)
-        return result
+        return write_result(self.folder.out, result)
 
 
 async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:

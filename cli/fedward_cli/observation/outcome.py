@@ -20,15 +20,14 @@ from fedward_cli.observation.evaluations import departures, evaluations_of, gaps
 from fedward_cli.observation.observe import History
 from fedward_cli.records import (
     METRICS,
-    RESULT,
     ROUNDS,
+    LabelVerdict,
     ModelRecord,
     Network,
     Problem,
     Result,
     Score,
     SiteResult,
-    write_record,
 )
 from fedward_cli.records.metrics import overall_metrics, overall_score
 from fedward_cli.records.pooling import Pool
@@ -122,6 +121,7 @@ def result_of(
             colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
             has_initial_weights=plan.model.initial is not None,
             may_lack_channels=bool(plan.training.channel_dropout),
+            has_local_tensors=bool(plan.model.local),
         ),
         **task_field,
         seed=plan.seed,
@@ -201,6 +201,7 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
         validation_cases=status.validation_cases,
         skipped_cases=status.skipped_cases,
         set_aside_cases=status.set_aside_cases,
+        traits=tuple(status.traits),
         label_check=_label_check(status.label_check, plan, ending),
         rounds=sum(name in closed.sites for closed in history.closed.values()),
         metrics=measured[-1] if measured else {},
@@ -216,12 +217,18 @@ def _site(name: str, plan: Plan, history: History, model_round: int, ending: End
     )
 
 
-def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> Problem | None:
+def _label_check(reported: pb.LabelVerdict, plan: Plan, ending: Ending) -> LabelVerdict | None:
     if reported.reason:
-        return Problem(reason=reported.reason, detail=reported.message)
+        return LabelVerdict(
+            reason=reported.reason,
+            detail=reported.message,
+            statement=reported.statement,
+            remedy=reported.remedy,
+            is_compared=reported.is_compared,
+        )
     if ending.state == "Completed" and plan.model.is_built_in:
         verdict = not_reported(plan)
-        return Problem(reason=verdict.code, detail=verdict.message)
+        return LabelVerdict(reason=verdict.code, detail=verdict.message)
     return None
 
 
@@ -283,6 +290,7 @@ def write_ended_job(
         OSError: a file cannot be read or written.
     """
     from fedward_cli.report import write_report
+    from fedward_cli.report.findings import write_result
 
     folder.attempt.write_text(json.dumps({"attempt": attempt}))
     for name in (METRICS, ROUNDS):
@@ -297,5 +305,5 @@ def write_ended_job(
     ending = replace(ending, failure=failure, parameters=parameters)
     started_at = started_at or ending.finished_at or datetime.now(UTC)
     result = result_of(Attempt(plan, attempt), history, started_at, ending, image)
-    write_record(folder.out / RESULT, result.model_copy(update={"fetched": True}))
+    write_result(folder.out, result.model_copy(update={"fetched": True}))
     return write_report(folder.out)

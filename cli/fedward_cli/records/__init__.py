@@ -27,6 +27,7 @@ from fedward_cli.records.files import (
     parse,
     write_record,
 )
+from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Mean, Metrics, mean_over_sites, shown_metric
 from fedward_cli.records.preparation import (
     Choice,
@@ -40,6 +41,7 @@ from fedward_cli.records.reading import read_result, scores_of
 from fedward_cli.records.result import (
     Classification,
     ClassifiedTarget,
+    LabelVerdict,
     ModelRecord,
     Network,
     PrivacyLoss,
@@ -68,9 +70,11 @@ __all__ = [
     "DataWarning",
     "Duration",
     "EXAMPLES",
+    "Finding",
     "LABELS",
     "LARGEST",
     "LONGEST_S",
+    "LabelVerdict",
     "METRICS",
     "MODEL_CARD",
     "Mean",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from fedward_cli.records.files import CONFIGURATION, WARNINGS, Record, parse
+from fedward_cli.records.files import CONFIGURATION, WARNINGS, Count, Record, parse
 
 
 class DataWarning(Record):
@@ -15,6 +15,10 @@ class DataWarning(Record):
     sites: tuple[str, ...]
     message: str
     remedy: str = ""
+    statement: str = ""
+    """The message without its number of cases, which is in `skipped` or `affected`. Older releases lack all three."""
+    skipped: Count = 0
+    affected: Count = 0
 
 
 class Warnings(Record):

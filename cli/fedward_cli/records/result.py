@@ -16,8 +16,10 @@ from fedward_cli.records.files import (
     Record,
     Value,
 )
+from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Metrics, split_name
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
+from fedward_protocol.datasets.traits import Trait
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
@@ -32,6 +34,16 @@ class Problem(Record):
     site: str | None = None
     round: Number | None = None
     count: Annotated[int, Field(ge=1)] = 1
+    remedy: str = ""
+
+
+class LabelVerdict(Problem):
+    """The verdict on a site's labels, which need not be a fault. Releases before 0.6 have only `detail`."""
+
+    statement: str = ""
+    """The detail without its remedy."""
+    is_compared: bool = False
+    """Whether labels without a fault were also compared with those of other sites."""
 
 
 class PrivacyLoss(Record):
@@ -54,8 +66,11 @@ class SiteResult(Record):
     validation_cases: Count = 0
     skipped_cases: Count = 0
     set_aside_cases: Count = 0
-    label_check: Problem | None = None
-    """The verdict on its labels, which need not be a fault."""
+    label_check: LabelVerdict | None = None
+    traits: tuple[str, ...] = ()
+    """The codes of `Trait` that its data set has. Sites before version 0.6 report none."""
+    validation_fold: Count | None = None
+    """The fold of a cross-validation that its data set has chosen. Only a local run records it."""
     rounds: Number = 0
     """Rounds in which its update was counted."""
     metrics: Metrics = {}
@@ -103,6 +118,7 @@ class Network(Record):
     """That shared noise allows for; 0 if each site adds all of its noise."""
     has_initial_weights: bool = False
     may_lack_channels: bool = False
+    has_local_tensors: bool = False
 
 
 class TaskRecord(Record):
@@ -213,6 +229,8 @@ class Result(Record):
     attempt: AttemptNumber = 1
     fetched: bool = False
     """Whether the job ran on a cluster."""
+    synthetic: bool = False
+    """Whether all scans are those of `fedward phantom`. Only a local run records it."""
     software: str = ""
     plan_digest: str = ""
     started_at: Moment
@@ -233,6 +251,8 @@ class Result(Record):
     aggregate_seconds: Duration = 0.0
     failure: Problem | None = None
     problems: tuple[Problem, ...] = ()
+    findings: tuple[Finding, ...] = ()
+    """What to know about the run once it has ended, the gravest first; see `findings_of`."""
     scores: tuple[Score, ...] = ()
     """The scores of the delivered model, once the run has ended; see `scores_of`."""
     has_derived_scores: bool = False
@@ -280,6 +300,15 @@ class Result(Record):
         if self.segmentation:
             return self.segmentation.is_brats or brats.is_brats(self.regions)
         return any("dice_et_present" in site.metrics for site in self.sites)
+
+    @property
+    def counted(self) -> str:
+        """What a score's `patients` counts: "patient", or "case" if a site has not declared its patients."""
+        return "case" if self.sites_with(Trait.PATIENTS_UNDECLARED) else "patient"
+
+    def sites_with(self, trait: Trait) -> tuple[str, ...]:
+        """Return the sites whose data sets have a trait."""
+        return tuple(site.name for site in self.sites if trait in site.traits)
 
     def label_name(self, label: str) -> str:
         """Return the name of a score's region or class for people."""

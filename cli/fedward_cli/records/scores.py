@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 from fedward_cli.records.files import Amount, Count, Record, Value
 
@@ -20,6 +20,9 @@ UNBOUNDED = 1.0
 
 class Score(Record):
     """One figure with its 95 % interval. What is unknown is None."""
+
+    counted: ClassVar[str] = "patient"
+    """What `patients` counts."""
 
     split: Split
     site: str = ""
@@ -42,6 +45,12 @@ class Score(Record):
     """How far at most a share is from the exact count, if the sites have not counted at its threshold."""
     mean_without: tuple[str, ...] = ()
     """The sites that a mean of all sites lacks, because they evaluated the split and did not release this score."""
+
+
+class ScoreOfCases(Score):
+    """A score in which each case has stood for a patient, because the patients were not declared."""
+
+    counted: ClassVar[str] = "case"
 
 
 class SubgroupScore(Score):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from fedward_cli.records import Result
+from fedward_cli.records import Finding, Result
 from fedward_cli.records.confusion import Confusion
 from fedward_cli.records.derived import WITHIN_SITES
 from fedward_cli.report.scoreboard import SplitScores
@@ -46,7 +46,7 @@ def differences(split: SplitScores, result: Result) -> Iterator[str]:
     )
 
 
-def recognises_hospitals(split: SplitScores) -> str:
+def recognises_hospitals(split: SplitScores) -> Finding | None:
     """Return a warning for the class whose pooled AUC most exceeds that within sites, if its share differs by site."""
     warnings = []
     for label in split.labels or [""]:
@@ -68,8 +68,11 @@ def recognises_hospitals(split: SplitScores) -> str:
             "The model may recognise the hospital instead of the finding: the shares of positive cases differ so "
             f"much that the hospital alone gives an AUC of {'about ' if pooled.has_noise else ''}{of_hospital:.2f}."
         )
-        warnings.append((pooled.value - (within.value if within else 0.5), f"{finding} {cause} {advice}"))
-    return max(warnings)[1] if warnings else ""
+        warnings.append((pooled.value - (within.value if within else 0.5), f"{finding} {cause}", advice))
+    if not warnings:
+        return None
+    _, message, remedy = max(warnings)
+    return Finding(code="HospitalRecognised", message=message, remedy=remedy)
 
 
 def _auc_of_hospital(sites: Sequence[Confusion]) -> float:

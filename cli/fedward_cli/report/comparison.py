@@ -12,9 +12,10 @@ from fedward_cli.errors import InputError, printable
 from fedward_cli.records import RESULT, SPLITS, Result, Score, Split, read_result, scores_of
 from fedward_cli.records.metrics import OF_SITES
 from fedward_cli.report import charts, wording
+from fedward_cli.report.findings import findings_of
 from fedward_cli.report.model_card import read_settings
 from fedward_cli.report.rendering import render
-from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard
+from fedward_cli.report.scoreboard import SplitScores, scoreboard
 from fedward_cli.report.spreadsheets import write_csv
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_protocol.files import write_file
@@ -45,6 +46,7 @@ class Comparison:
         self.names = _short_names(paths)
         self.results = [read_result(path) for path in paths]
         self._boards = [{each.split: each for each in scoreboard(result)} for result in self.results]
+        self._findings = list(map(findings_of, self.results, paths))
         self._settings = [read_settings(path) for path in paths]
 
     def scores(self) -> Table:
@@ -80,9 +82,13 @@ class Comparison:
                 yield f"The {split} scores are of different sites or numbers of cases."
         if changed := [row[0] for row in self.differences().rows if row[0] in _SPLIT_SETTINGS]:
             yield f"The runs differ in {', '.join(changed)}, so they may have held out different patients."
-        for name, result, board in zip(self.names, self.results, self._boards, strict=True):
-            yield from (f"{name}: {printable(each.detail)}." for each in result.problems if each.site is None)
-            yield from (f"{name}: {caution}" for caution in cautions(list(board.values())))
+        if len({frozenset(_folds(result)) for result in self.results}) > 1:
+            yield (
+                "warning: The runs differ in validationFold. Their validation patients differ, and so can their test "
+                "patients, unless split.json lists them."
+            )
+        for name, findings in zip(self.names, self._findings, strict=True):
+            yield from (printable(f"{name}: {finding}") for finding in findings)
         yield "Intervals (95 %) are each run's own. They do not test the difference between runs."
 
     def write(self, out: Path) -> Path:
@@ -138,6 +144,10 @@ def _cases(scores: SplitScores) -> frozenset[tuple[str, int]]:
         return max((score.cases or 0 for metric in scores.metrics if (score := scores.get(site, metric))), default=0)
 
     return frozenset((site, most(site)) for site in scores.sites)
+
+
+def _folds(result: Result) -> list[tuple[str, int]]:
+    return [(site.name, site.validation_fold) for site in result.sites if site.validation_fold is not None]
 
 
 def _facts(result: Result) -> dict[str, str]:

@@ -2,25 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
+from fedward_cli.privacy.spent import patient_loss, score_loss, update_loss
 from fedward_cli.privacy.wording import WHOLE_SITE, change_of, collusion, flaw_of, shown, summed_sites
-from fedward_cli.records import Network, PrivacyLoss, Result, SiteResult
-from fedward_protocol.privacy.loss import Loss
-
-_NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
-_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
-"""`Network.patient_privacy`, which is all that the results of earlier releases have."""
+from fedward_cli.records import Network, Result, SiteResult
 
 
 def guarantee(site: SiteResult, result: Result) -> str:
     """Return the formal privacy guarantee of a site's updates."""
     if not site.nbytes_up:
         return "No update left this hospital."
-    of_patient, of_updates = _patient_loss(site, result.network or Network()), _update_loss(site)
+    of_patient, of_updates = patient_loss(site, result.network or Network()), update_loss(site)
     if of_patient and of_patient.is_meaningful:
-        return f"Differential privacy of each training patient, {shown(of_patient)} ({change_of(of_patient)})."
+        whom = f"each training {result.counted}"
+        return f"Differential privacy of {whom}, {shown(of_patient)} ({change_of(of_patient)})."
     if of_updates and of_updates.is_meaningful:
         return f"Differential privacy of {WHOLE_SITE}, {shown(of_updates)}."
     loss = of_patient or of_updates
@@ -48,9 +44,8 @@ def notes(result: Result) -> Iterator[str]:
             "were trained, even if they took part again."
         )
     yield "Without differential privacy, updates and weights can reveal which patients took part, and more."
-    scores = _loss(network.score_loss) if network.score_loss else None
-    is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
-    if scores and scores.is_meaningful and not is_foreign:
+    scores = score_loss(result)
+    if scores and scores.is_meaningful:
         yield f"The scores have noise: for each validation or test patient {shown(scores)} ({change_of(scores)})."
     else:
         yield "The scores have no privacy guarantee, so they can reveal facts about single patients."
@@ -58,22 +53,3 @@ def notes(result: Result) -> Iterator[str]:
         "Numbers of cases were sent without noise, and have no privacy guarantee. The same holds for any statistics "
         "of the hospitals' data from which the job's settings were chosen."
     )
-
-
-def _patient_loss(site: SiteResult, network: Network) -> Loss | None:
-    if network.runs_foreign_code:
-        return None
-    if site.patient_loss:
-        return _loss(site.patient_loss)
-    settings = _SETTINGS.fullmatch(network.patient_privacy)
-    return Loss(float(settings[1]) if settings[1] else None, float(settings[2])) if settings else None
-
-
-def _update_loss(site: SiteResult) -> Loss | None:
-    if site.update_loss:
-        return _loss(site.update_loss)
-    return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None
-
-
-def _loss(record: PrivacyLoss) -> Loss:
-    return Loss(record.epsilon, record.delta, record.epsilon_of_change)

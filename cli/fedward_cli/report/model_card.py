@@ -8,17 +8,16 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, plan_fields
-from fedward_cli.records import MODEL_CARD, Result, RoundRecord, read_warnings
+from fedward_cli.records import MODEL_CARD, Result, RoundRecord
 from fedward_cli.report import data, guarantees
-from fedward_cli.report.label_check import label_notes, label_warnings
+from fedward_cli.report.findings import findings_of
 from fedward_cli.report.missing_channels import missing_channels
 from fedward_cli.report.prediction_checks import prediction_checks
 from fedward_cli.report.rendering import render
-from fedward_cli.report.scoreboard import SplitScores, cautions, limits, unit_notes
+from fedward_cli.report.scoreboard import SplitScores, limits, unit_notes
 from fedward_cli.report.study import study_section
 from fedward_cli.report.subgroups import subgroup_sections
 from fedward_cli.report.table import UNKNOWN, Table
-from fedward_cli.report.weaknesses import weaknesses
 from fedward_cli.tasks import unused_fields
 from fedward_imaging.segmentation.postprocessing import regions_chosen_in
 from fedward_protocol.files import write_file
@@ -64,16 +63,8 @@ def write_model_card(out: Path, result: Result, records: Sequence[RoundRecord], 
         method=Table(["setting", "value"], [each for each in settings.items() if each[0].startswith(wanted)]),
         notes=list(_method_notes(out)),
         privacy=Table(["site", "filters", "ε of filters, all jobs", "guarantee in this job"], privacy),
-        has_local_tensors="model.local" in settings,
-        limits=[
-            *label_warnings(result),
-            *label_notes(result),
-            *weaknesses(board, result),
-            *cautions(board),
-            *limits(board, result),
-            *unit_notes(board, result),
-        ],
-        warnings=read_warnings(out),
+        findings=findings_of(result, out),
+        limits=[*limits(board, result), *unit_notes(board, result)],
     )
     write_file(out / MODEL_CARD, text)
 

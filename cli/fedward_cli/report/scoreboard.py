@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from fedward_cli.records import SPLITS, Result, Score, Split, scores_of
+from fedward_cli.records import SPLITS, Finding, Result, Score, Split, scores_of
 from fedward_cli.records.confusion import POOLED, PREDICTIVE_VALUES, confusions
 from fedward_cli.records.metrics import OF_SITES, split_name
-from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED
+from fedward_cli.records.scores import CALIBRATION_INTERCEPT, CALIBRATION_SLOPE, UNBOUNDED, ScoreOfCases
 from fedward_cli.report import wording
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import figure, title
 from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.label_check.verdicts import NO_FAULT, WARNINGS
 from fedward_protocol.plan.evaluation import ACCURACY, AUC, name_of_mean
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import by_relevance, is_quality
@@ -156,6 +158,10 @@ class SplitScores:
             return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
 
+    def skips_slices(self, site: str) -> bool:
+        """Return whether a site has declared that only some of its slices are drawn."""
+        return site in self._result.sites_with(Trait.SLICES_UNDRAWN)
+
     def lacks_distances(self, site: str) -> bool:
         """Return whether the built-in segmentation has scored cases of a site by their Dice alone."""
         dice = self.get(site, "dice")
@@ -187,11 +193,12 @@ class SplitScores:
             else:
                 both = [UNKNOWN, UNKNOWN]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
-            rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self._verdict(gain)])
+            rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self.verdict(gain)])
         difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
-        return Table(["site", "patients", "alone", "federated", difference, "federated is"], rows)
+        return Table(["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"], rows)
 
-    def _verdict(self, gain: Score) -> str:
+    def verdict(self, gain: Score) -> str:
+        """Return how the federated model compares with the one trained alone, judged by the interval."""
         if gain.low is None or gain.high is None:
             return "undecided: no interval"
         if gain.low <= 0 <= gain.high:
@@ -208,7 +215,9 @@ class SplitScores:
 
 def scoreboard(result: Result) -> list[SplitScores]:
     """Return the splits that have scores, the test first."""
-    scores = scores_of(result)
+    undeclared = result.sites_with(Trait.PATIENTS_UNDECLARED)
+    of_cases = {"", *undeclared} if undeclared else set()
+    scores = [ScoreOfCases(**dict(score)) if score.site in of_cases else score for score in scores_of(result)]
     measured = {score.split for score in scores if (score.site or score.has_noise) and score.statistic != "gain"}
     return [
         SplitScores(split, [score for score in scores if score.split == split], result)
@@ -218,34 +227,54 @@ def scoreboard(result: Result) -> list[SplitScores]:
 
 
 def cautions(board: list[SplitScores]) -> Iterator[str]:
+    """Yield `score_findings` as text. Version 0.2 released this."""
+    return map(str, score_findings(board))
+
+
+def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
     """Yield what a reader must know to quote the figures."""
-    yield from _incomplete_means([score for split in board for score in split.of_labels])
-    if sparse := sorted({site for split in board for site in split.sites if split.lacks_distances(site)}):
-        yield (
+    scored = [(split, site) for split in board for site in split.sites]
+    if sparse := sorted(
+        {site for split, site in scored if split.lacks_distances(site) and not split.skips_slices(site)}
+    ):
+        yield _note(
+            "DistancesMissing",
             f"Cases at {listed(sparse)} have a Dice but no HD95. Unless the hospital withholds that score, only some "
-            "of their slices are drawn. Errors in the other slices are not counted, so the Dice can be too good."
+            "of their slices are drawn. Errors in the other slices are not counted, so the Dice can be too good.",
         )
     overall = [score for split in board for score in split.overall]
     if any(score.metric.endswith(OF_SITES) for score in overall):
-        yield (
-            "A mean of the sites' AUCs is not the AUC of all cases, which can be much lower or higher. "
-            "To get that, let the program submit scores and labels."
+        yield _note(
+            "AucNotPooled",
+            "A mean of the sites' AUCs is not the AUC of all cases, which can be much lower or higher.",
+            "To get that, let the program submit scores and labels.",
         )
     for score in overall:
         if score.metric == AUC and (error := round(score.binning_error or 0, 3)):
-            yield f"Sites release scores in groups, so the pooled AUC ({score.split}) can be off by about {error}."
+            yield _note(
+                "AucApproximate",
+                f"Sites release scores in groups, so the pooled AUC ({score.split}) can be off by about {error}.",
+            )
     sides = [side for split in board for matrix in split.matrices.values() for side in matrix.sides]
     if any(side.error_bound == UNBOUNDED for side in sides):
-        yield (
+        yield _note(
+            "CountsApproximate",
             f"Figures with {wording.APPROXIMATELY} were estimated from groups of scores by an earlier release, which "
-            "stored no bound; errors of 0.14 occur with minCases 10. Fetch a cluster's job again to get the bounds."
+            "stored no bound; errors of 0.14 occur with minCases 10.",
+            "Fetch a cluster's job again to get the bounds.",
         )
     elif splits := dict.fromkeys(side.split for side in sides if side.error_bound):
-        yield (
+        yield _note(
+            "CountsApproximate",
             f"Figures with {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from groups of scores, because "
-            "the sites have not counted at the threshold. Their intervals leave out this error; tables/scores.csv has "
-            "the bound of each."
+            "the sites have not counted at the threshold. Their intervals leave out this error.",
+            "See tables/scores.csv for the bound of each.",
         )
+    yield from (_note("LabelsUnscored", f"There is {split.unscored}.") for split in board if split.unscored)
+
+
+def _note(code: str, message: str, remedy: str = "") -> Finding:
+    return Finding(code=code, severity="note", message=message, remedy=remedy)
 
 
 def _incomplete_means(scores: list[Score]) -> Iterator[str]:
@@ -261,6 +290,19 @@ def _incomplete_means(scores: list[Score]) -> Iterator[str]:
         )
 
 
+def _checked_labels(result: Result) -> Iterator[str]:
+    """Yield how far the labels were checked at the sites that have no warning."""
+    sites: dict[str, list[str]] = {}
+    for site in result.sites:
+        if (verdict := site.label_check) and verdict.reason not in WARNINGS:
+            is_sound = verdict.reason == NO_FAULT and verdict.is_compared
+            text = (
+                "No fault was found that many labels share. Single ones may be wrong." if is_sound else verdict.detail
+            )
+            sites.setdefault(text, []).append(site.name)
+    yield from (f"Check of labels at {', '.join(names)}: {text}" for text, names in sites.items())
+
+
 def unit_notes(board: list[SplitScores], result: Result) -> Iterator[str]:
     """Yield when a distance is not in millimetres."""
     if any("mm" in wording.in_unit(metric, result).split() for split in board for metric in split.metrics):
@@ -271,6 +313,8 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
     """Yield what the scores of this run do not show."""
     splits = {each.split for each in board}
     overall = [score for split in board for score in split.overall]
+    yield from _checked_labels(result)
+    yield from _incomplete_means([score for split in board for score in split.of_labels])
     if not board:
         yield "No site reported a score of this model."
         return
@@ -292,8 +336,8 @@ def limits(board: list[SplitScores], result: Result) -> Iterator[str]:
         yield "Intervals describe new patients of the same sites. They cover neither other sites nor another seed."
     if any(score.low is not None and 0 < (score.patients or 0) < _FEW_PATIENTS for score in overall):
         yield (
-            f"Some scores rest on fewer than {_FEW_PATIENTS} patients. So small a group may contain none of the "
-            "model's rare failures, and the interval is then too narrow."
+            f"Some scores rest on fewer than {_FEW_PATIENTS} {result.counted}s. So small a group may contain none of "
+            "the model's rare failures, and the interval is then too narrow."
         )
 
 

@@ -9,6 +9,7 @@ from fedward_cli.records import Result, SiteResult, Split
 from fedward_cli.report.scoreboard import ALL_SITES, SplitScores
 from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.report.wording import plural
+from fedward_protocol.datasets.traits import Trait
 
 _NOT_KNOWN = "unknown"
 
@@ -119,7 +120,11 @@ def _training(site: SiteResult, result: Result) -> _Group:
     is_private = bool(result.network and result.network.patient_privacy)
     counts_patients = is_private and result.task is not None and result.task.counts_private_patients
     count = site.training_cases or None
-    return _Group(patients=count) if counts_patients else _Group(cases=count)
+    return (
+        _Group(patients=count)
+        if counts_patients and Trait.PATIENTS_UNDECLARED not in site.traits
+        else _Group(cases=count)
+    )
 
 
 def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Group:
@@ -132,6 +137,8 @@ def _held_out(site: SiteResult, scores: SplitScores | None, split: Split) -> _Gr
     of_all = [score for score in own if score.has_noise or (score.statistic == "mean" and score.cases == cases)]
     patients = max((score.patients or 0 for score in of_all), default=0) if cases >= stated else 0
     matrix = scores.matrices.get((site.name, ""))
+    if Trait.PATIENTS_UNDECLARED in site.traits:
+        cases, patients = cases or patients, 0
     has_noise = any(score.has_noise for score in own)
     if has_noise and matrix and len(matrix.sides) < 2:
         return _Group(has_noise=True)
@@ -156,9 +163,12 @@ def _total(groups: Sequence[_Group]) -> str:
 def _notes(result: Result, board: list[SplitScores]) -> Iterator[str]:
     yield (
         "The table has only what the hospitals released. A hospital withholds counts below the minimum in its "
-        "policy (minCases), so a few unusable cases may go unreported. "
-        "Secure aggregation, if it is on, hides the number of training cases."
+        "policy (minCases), so a few unusable cases may go unreported."
     )
+    if result.network and result.network.is_secure:
+        yield "Secure aggregation hides the number of training cases."
+    if folds := [f"{site.validation_fold} at {site.name}" for site in result.sites if site.validation_fold is not None]:
+        yield f"The validation cases are one fold of a cross-validation (validationFold): {', '.join(folds)}."
     if any(split.split != "validation" for split in board):
         yield "Test cases are those with a score."
     if result.rounds_planned and result.roc:

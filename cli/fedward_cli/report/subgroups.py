@@ -68,7 +68,7 @@ def _table(rows: Sequence[_Row], main: str, sites: int, result: Result) -> Table
         figures = [wording.figure(row.get(metric)) for metric in metrics]
         lines.append([_name(first), _class(first, result), _size(row), f"{len(released)} of {sites}", *figures])
     titles = [wording.title(metric) + wording.in_unit(metric, result) for metric in metrics]
-    return Table(["subgroup", "class", "patients", "sites", *titles], lines).without_empty_columns()
+    return Table(["subgroup", "class", f"{result.counted}s", "sites", *titles], lines).without_empty_columns()
 
 
 def _name(score: SubgroupScore) -> str:
@@ -123,7 +123,7 @@ def _worse_decisions(scores: Sequence[SubgroupScore], result: Result) -> Iterato
 
 def _described(score: SubgroupScore, result: Result) -> str:
     of_class = f" for {_class(score, result)}" if score.label else ""
-    return f"{wording.title(score.metric)}{of_class} {wording.figure(score)}, {wording.size(score)}"
+    return f"{wording.title(score.metric)}{of_class} {wording.figure(score)}, {wording.size(score, result.counted)}"
 
 
 def _peers(score: SubgroupScore, scores: Sequence[SubgroupScore]) -> list[SubgroupScore]:

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_autoconfig.draft import show_names
-from fedward_cli.records import Result
+from fedward_cli.privacy.spent import Filters, costly_mechanisms
+from fedward_cli.records import Finding, Result
 from fedward_cli.report.between_sites import recognises_hospitals
 from fedward_cli.report.scoreboard import SplitScores
 from fedward_cli.report.wording import number
+from fedward_protocol.label_check.evidence import Cause
 from fedward_protocol.scores.region_metrics import (
     MOST_VOLUME_RATIO,
     TOO_LARGE,
@@ -23,21 +25,35 @@ _KEEP_TEST = "Choose settings by the validation cases; tuning by the test makes 
 
 
 def weaknesses(board: list[SplitScores], result: Result) -> Iterator[str]:
-    """Yield the weaknesses, and what to do about them. Withheld scores show none."""
+    """Yield `model_findings` as text."""
+    return map(str, model_findings(board, result, {}))
+
+
+def model_findings(board: list[SplitScores], result: Result, filters: Filters) -> Iterator[Finding]:
+    """Yield each weakness once, with the splits that show it. Withheld scores show none."""
     if not result.regions:
-        if sentence := next(filter(None, map(recognises_hospitals, board)), ""):
-            yield sentence
+        if finding := next(filter(None, map(recognises_hospitals, board)), None):
+            yield finding
         return
-    for split in board:
-        found = {finding: remedy for check, remedy in _REMEDIES.items() if (finding := check(split))}
+    for code, check, tuning in _CHECKS:
+        found = {split.split: sentence for split in board if (sentence := check(split))}
         if not found:
             continue
-        if split.split == "external" or not result.rounds_planned:
-            yield " ".join([*found, _COMPARE_DATA])
-        elif split.split == "test":
-            yield " ".join([*found, _KEEP_TEST])
+        if set(found) == {"external"} or not result.rounds_planned:
+            remedy = _COMPARE_DATA
         else:
-            yield from (f"{finding} {remedy}" for finding, remedy in found.items())
+            remedy = _known_cause(result, filters) or (tuning if "validation" in found else _KEEP_TEST)
+        yield Finding(code=code, message=" ".join(found.values()), remedy=remedy)
+
+
+def _known_cause(result: Result, filters: Filters) -> str:
+    """Return what to rule out before any tuning; empty if the run has neither wrong labels nor a costly protection."""
+    verdicts = {site.name: site.label_check for site in result.sites if site.label_check and not site.is_external}
+    if faulty := [site for site, verdict in verdicts.items() if verdict.reason in tuple(Cause)]:
+        return f"First correct the labels of {show_names(faulty)}."
+    if mechanisms := costly_mechanisms(result, filters):
+        return f"The cause may be {' or '.join(mechanisms)}. Rule that out before you change other settings."
+    return ""
 
 
 def _unlearnt(split: SplitScores) -> str:
@@ -67,12 +83,24 @@ def _excess(split: SplitScores, metric: str, how: str) -> str:
     return f"In the {split.split} cases, {100 * score.value:.0f} % of the structures are predicted {how}."
 
 
-_REMEDIES = {
-    _unlearnt: "Check the label's cases and size with fedward data check. For a small label set a finer "
-    "training.spacing, or for resized pictures a larger training.pictureSize; otherwise add rounds, "
-    "or train with --effort full.",
-    _too_large: "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
-    _too_many_pieces: "Look at the predictions. If a label is always one piece, name it in training.largestComponent; "
-    "otherwise add rounds, or train with --effort full.",
-}
-"""Each check with its advice on tuning, which only validation scores may prompt."""
+_CHECKS = (
+    (
+        "LabelNotLearnt",
+        _unlearnt,
+        "Check the label's cases and size with fedward data check. For a small label set a finer "
+        "training.spacing, or for resized pictures a larger training.pictureSize; otherwise add rounds, "
+        "or train with --effort full.",
+    ),
+    (
+        "PredictionsTooLarge",
+        _too_large,
+        "It marks other tissue. Lower training.foregroundFraction, add rounds, or train with --effort full.",
+    ),
+    (
+        "PredictionsScattered",
+        _too_many_pieces,
+        "Look at the predictions. If a label is always one piece, name it in training.largestComponent; "
+        "otherwise add rounds, or train with --effort full.",
+    ),
+)
+"""Each code with its check and its advice on tuning, which only validation scores may prompt."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from datetime import timedelta
 
 from fedward_cli.records import Result, Score, Split
@@ -91,8 +92,10 @@ def bound(error: float) -> str:
 
 
 def sentence(text: str) -> str:
-    """Return a message with a capital and a full stop."""
-    return f"{text[:1].upper()}{text[1:].removesuffix('.')}." if text else ""
+    """Return a message with a full stop, and with a capital unless it starts with a name such as model.local."""
+    if re.match(r"[a-z]+([ ,]|$)", text):
+        text = text[0].upper() + text[1:]
+    return f"{text.removesuffix('.')}." if text else ""
 
 
 def number(value: float, score: Score) -> str:
@@ -109,10 +112,10 @@ def plural(count: int, noun: str) -> str:
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
-def size(score: Score) -> str:
+def size(score: Score, counted: str = "") -> str:
     """Return how many patients or cases a score is of."""
     if score.patients:
-        return f"{'about ' if score.has_noise else ''}{plural(score.patients, 'patient')}"
+        return f"{'about ' if score.has_noise else ''}{plural(score.patients, counted or score.counted)}"
     return plural(score.cases, "case") if score.cases else "unknown"
 
 
@@ -146,7 +149,7 @@ def _formation(score: Score) -> str:
 def meaning(split: Split, result: Result) -> str:
     """Return what a split's cases are."""
     if split == "test":
-        return "patients of the training sites, used neither to train nor to select the model"
+        return f"{result.counted}s of the training sites, used neither to train nor to select the model"
     if split == "external" and result.network and result.network.has_initial_weights:
         # Weights can come without their history, or from a chain of jobs.
         return "sites that did not train in this job; external only if they did not train the supplied weights either"

@@ -71,6 +71,12 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
     yield Leaving(
         f"Numbers of training{held_out}, unreadable and set-aside cases", "at each connection", of_cases, counts
     )
+    yield Leaving(
+        "Whether the data set declares patients, and undrawn slices",
+        "at each connection",
+        "describes no patient",
+        ("traits",),
+    )
     exported = "".join(f", {_EXPORTS[name]}" for name in sorted(allowance.exports))
     yield Leaving(
         f"Progress, timing, error codes, your filters and spent ε{exported}",

@@ -54,6 +54,7 @@ RULES: Mapping[str, Rule | Audited] = {
     "Hello.validation_cases": _audited("attend", "validation_cases"),
     "Hello.skipped_cases": _audited("attend", "skipped_cases"),
     "Hello.set_aside_cases": _audited("attend", "set_aside_cases"),
+    "Hello.traits": _audited("attend", "traits"),
     "Hello.plan": Rule.DROPPED,
     "Hello.packs": Rule.BOUNDED,
     "Progress.round": Rule.CHOSEN,

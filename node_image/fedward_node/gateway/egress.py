@@ -12,6 +12,7 @@ import re
 from collections.abc import Collection, Mapping
 
 from fedward_protocol.datasets.small_groups import is_small_group
+from fedward_protocol.datasets.traits import known_traits
 from fedward_protocol.job_token import Export
 from fedward_protocol.plan import MOST_METRICS, is_metric_name
 from fedward_protocol.reasons import Reason, RefusedError, describe
@@ -52,6 +53,7 @@ def hello(message: pb.Hello, min_cases: int) -> pb.Hello:
         validation_cases=_count(message.validation_cases, min_cases),
         skipped_cases=_count(message.skipped_cases, min_cases),
         set_aside_cases=_count(message.set_aside_cases, min_cases),
+        traits=known_traits(message.traits),
     )
 
 

@@ -98,6 +98,8 @@ class Outgoing:
             hello.validation_cases = 0
         counts = ("training_cases", "validation_cases", "skipped_cases", "set_aside_cases")
         cases = {name: getattr(hello, name) for name in counts}
+        if hello.traits:
+            cases["traits"] = list(hello.traits)
         await self._audit.write("attend", self._token, **cases, terms=terms_of(self._token, self._plan))
         _log.info("trainer connected", extra=cases)
         return hello

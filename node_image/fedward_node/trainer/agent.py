@@ -181,6 +181,7 @@ class Agent:
             validation_cases=cases.validation,
             skipped_cases=cases.skipped,
             set_aside_cases=cases.set_aside,
+            traits=cases.traits,
             plan=self._plan.canonical(),
             packs=True,
         )

@@ -54,6 +54,7 @@ class Cases:
     validation: int
     skipped: int
     set_aside: int = 0
+    traits: Sequence[str] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,7 +60,14 @@ class Verdict:
     """A code, and the sentences that explain it after the site's name."""
 
     code: str
-    message: str
+    statement: str
+    remedy: str = ""
+    is_compared: bool = False
+    """Whether labels without a fault were also compared with those of other sites."""
+
+    @property
+    def message(self) -> str:
+        return f"{self.statement} {self.remedy}".rstrip()
 
 
 def judge(
@@ -131,9 +138,9 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
     if own.cause is Cause.SWAPPED and not (peers or own.is_of_classes or plan.model.initial):
         # A model that fits no site may itself confuse two labels, as it does early in its training.
         doubt = "Either the model confuses them or they are swapped; Fedward cannot tell which."
-        return Verdict(MODEL_TOO_WEAK, f"Two labels fit the model better when they change places. {doubt} {_LOOK}")
+        return Verdict(MODEL_TOO_WEAK, f"Two labels fit the model better when they change places. {doubt}", _LOOK)
     if own.cause is not None:
-        return Verdict(own.cause.value, f"{describe_cause(own)} {_QUESTIONS.get(own.cause, _EXPORT)}")
+        return Verdict(own.cause.value, describe_cause(own), _QUESTIONS.get(own.cause, _EXPORT))
     if own.agreement is None:
         return not_reported(plan)
     if has_learnt(own) and (verdict := _other_size(own, peers)):
@@ -146,15 +153,17 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
         if own.confident_agreement and own.confident_agreement.mean >= usual:
             cause = "where it is confident it agrees with the labels, so the scans are the likelier cause"
             question = "Ask the hospital how its scanners and patients differ, and to look at labels.html."
-            return Verdict(MODEL_POOR, f"The model is poor here ({compared}): {cause}. {question}")
-        return Verdict(UNEXPLAINED, f"Labels and model disagree ({compared}). {_EITHER} {_LOOK}")
+            return Verdict(MODEL_POOR, f"The model is poor here ({compared}): {cause}.", question)
+        return Verdict(UNEXPLAINED, f"Labels and model disagree ({compared}). {_EITHER}", _LOOK)
     if verdict := _poor_label(own, peers):
         return verdict
     if not has_learnt(own):
-        doubt = f"Either it has learnt too little, or many labels are wrong; Fedward cannot tell which. {_LOOK}"
-        return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}")
+        doubt = "Either it has learnt too little, or many labels are wrong; Fedward cannot tell which."
+        return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}", _LOOK)
     limit = "Single labels may still be wrong." if peers else NOT_COMPARED
-    return Verdict(NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}")
+    return Verdict(
+        NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}", is_compared=bool(peers)
+    )
 
 
 def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
@@ -164,7 +173,7 @@ def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
         if _is_most([_exceeds(other, here, _LEAST_SHORTFALL_OF_ONE_LABEL) for other in others]):
             compared = f"Dice {here.mean:.1f}, against {median(each.mean for each in others):.1f} at other sites"
             question = "Ask the hospital whether it draws this label, and to look at labels.html."
-            return Verdict(UNEXPLAINED, f"Labels and model disagree on {label} ({compared}). {_EITHER} {question}")
+            return Verdict(UNEXPLAINED, f"Labels and model disagree on {label} ({compared}). {_EITHER}", question)
     return None
 
 
@@ -185,7 +194,8 @@ def _other_size(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:
         code,
         f"The masks look {how} than at {where}: measured against the model's outlines, those of {name} are "
         f"{math.exp(difference):.1f} times as large. Fedward cannot tell who is right, and other scans can have the "
-        "same effect. Ask the hospitals where they draw the border.",
+        "same effect.",
+        "Ask the hospitals where they draw the border.",
     )
 
 

@@ -84,13 +84,19 @@ def with_patients(folder: Folder, description: Description) -> Folder:
     return replace(folder, cases=cases[: len(folder.cases)], test_cases=cases[len(folder.cases) :])
 
 
-def describe_patients(folder: Folder, data: Data) -> str:
-    """Return where the patients of a data set's cases come from."""
+def patient_sources(folder: Folder, data: Data) -> list[str]:
+    """Return where the patients of a data set's cases come from; nothing if they are not declared."""
     sources = [folder.sources["patients"]] if "patients" in folder.sources else []
     if data.patient_pattern:
         sources.append("data.patientPattern")
     elif any(_match(_BRATS_OR_BIDS, case.name) for case in folder.cases):
         sources.append("the BraTS or BIDS names")
+    return sources
+
+
+def describe_patients(folder: Folder, data: Data) -> str:
+    """Return `patient_sources` in words."""
+    sources = patient_sources(folder, data)
     return f"from {' and '.join(sources)}" if sources else "not declared, so each case counts as one"
 
 

@@ -23,6 +23,7 @@ from fedward_imaging.classification.scores import score_cases
 from fedward_imaging.datasets.cases import TRAINING, VALIDATION
 from fedward_imaging.datasets.dataset import Split, patients_of
 from fedward_imaging.datasets.examples import Example
+from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.doubts.calibration import Calibration, describable
 from fedward_imaging.doubts.limits import first_rows
 from fedward_imaging.training.allocation import reuse_freed_memory
@@ -85,7 +86,7 @@ def _train_head(job: fedward.Job, plan: Plan) -> None:
         check_classes, lambda each: head.logits_of(each.kept[None], tensors)[0], plan, min_cases=job.min_cases
     )
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
-    for task in _connect(tensors, cases, samples):
+    for task in _connect(tensors, cases, samples, plan):
         task.load(tensors)
         labels.run_if_due(task)
         if task.tests:
@@ -158,7 +159,7 @@ def _train_network(job: fedward.Job, plan: Plan) -> None:
     trained = cases.training or counted
     compare = partial(check_classes, lambda each: network_logits(network, each.kept()), plan, min_cases=job.min_cases)
     labels = LabelCheck(job, plan, cases.listed, compare, _SAMPLE)
-    for task in _connect(network, cases, len(counted)):
+    for task in _connect(network, cases, len(counted), plan):
         task.load(network)
         labels.run_if_due(task)
         if task.tests:
@@ -176,13 +177,14 @@ def _counted_for_training(cases: Split[Example[Any]]) -> list[Example[Any]]:
     return [*cases.training, *cases.unclassified[TRAINING]]
 
 
-def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int) -> fedward.Federation:
+def _connect(model: head.Tensors | Network, cases: Split[Any], samples: int, plan: Plan) -> fedward.Federation:
     validation = len(cases.validation) + len(cases.unclassified[VALIDATION])
     federation = fedward.connect(
         model, training_cases=samples, validation_cases=validation, skipped_cases=cases.skipped
     )
     federation.test_cases = len(cases.test)
     federation.set_aside_cases = cases.set_aside
+    federation.traits = traits_of(cases.listed, plan.data)
     return federation
 
 

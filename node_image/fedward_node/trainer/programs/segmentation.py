@@ -13,6 +13,7 @@ import fedward
 from fedward.scores import CaseScores
 from fedward_imaging.datasets.cases import TEST, VALIDATION
 from fedward_imaging.datasets.dataset import patients_of
+from fedward_imaging.datasets.traits import traits_of
 from fedward_imaging.training.allocation import reuse_freed_memory
 from fedward_imaging.training.device import prepare_device
 from fedward_imaging.training.lean_import import without_optional_packages
@@ -84,6 +85,7 @@ def main() -> None:
     )
     federation.test_cases = len(cases.test)
     federation.set_aside_cases = cases.set_aside
+    federation.traits = traits_of(cases.listed, plan.data)
     sample = _SAMPLE_OF_PICTURES if len(plan.training.patch) == 2 else _SAMPLE_OF_VOLUMES
     labels = LabelCheck(job, plan, cases.listed, partial(check_masks, network, plan), sample)
     private = DpSgd(plan, len(cases.training)) if plan.training.differential_privacy and cases.training else None

@@ -71,7 +71,7 @@ def test_every_field_that_a_site_can_send_has_a_rule():
 
 
 async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, make_update):
-    call = await site.connect(site.hello(skipped_cases=7))
+    call = await site.connect(site.hello(skipped_cases=7, traits=["SlicesUndrawn", "Jane Doe", "SlicesUndrawn"]))
     update = make_update()
     update.header.report.train_seconds = 19610302
     await site.submit(update)
@@ -92,6 +92,7 @@ async def test_the_audit_log_has_the_facts_that_the_rules_promise(site, hub, mak
     (record,) = site.audit.of("update")
     assert (record["seconds"], record["steps"], record["loss"]) == ([0, 0, 19610302], 40, 0.5)
     assert site.audit.of("attend")[0]["skipped_cases"] == 7
+    assert site.audit.of("attend")[0]["traits"] == ["SlicesUndrawn"]
 
 
 async def test_the_gateway_chooses_the_software_and_the_round(site, hub):

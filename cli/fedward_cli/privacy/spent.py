@@ -1,0 +1,120 @@
+"""What a finished run has protected, by which mechanism, and with which ε."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from fedward_cli.privacy.wording import WHOLE_SITE, collusion, flaw_of, shown
+from fedward_cli.records import Finding, Network, PrivacyLoss, Result, SiteResult
+from fedward_protocol.privacy.loss import Loss
+
+Filters = Mapping[str, Sequence[str]]
+"""The names of the filters that ran at each site, including those that its policy requires."""
+
+_NUMBER = r"\d+(?:\.\d+)?(?:e[-+]\d+)?"
+_SETTINGS = re.compile(rf"(?:ε = ({_NUMBER})|noise {_NUMBER}), δ = ({_NUMBER})")
+"""`Network.patient_privacy`, which is all that the results of earlier releases have."""
+_MECHANISMS = {
+    "svt": "the sparse vector technique (svt)",
+    "percentile": "partial sharing (percentile)",
+    "gaussianNoise": "Gaussian noise (gaussianNoise)",
+    "normClip": "clipping (normClip)",
+}
+"""The filters that change the values of an update."""
+_NOISY = frozenset({"svt", "gaussianNoise"})
+_COST = "{} can cause a poor score; a run without it shows the cost."
+
+
+def protections(result: Result, filters: Filters) -> Iterator[Finding]:
+    """Yield a finding for each mechanism that the run has used. Of several sites it states the largest ε."""
+    network = result.network or Network()
+    senders = [site for site in result.sites if site.nbytes_up]
+    if loss := _largest(patient_loss(site, network) for site in senders):
+        condition = f", if {collusion(network.colluding_sites)}" if network.colluding_sites else ""
+        claim = _claim(loss, f"each training {result.counted}", condition)
+        scores = "" if network.score_loss else " The scores have no such protection."
+        yield Finding(
+            code="PrivateTraining",
+            severity="note" if loss.is_meaningful else "warning",
+            message=f"Training added Gaussian noise to clipped gradients. {claim}{scores}",
+            remedy=_COST.format("The noise"),
+        )
+    yield from _of_filters(senders, filters)
+    if loss := score_loss(result):
+        yield Finding(
+            code="PrivateScores",
+            severity="note" if loss.is_meaningful else "warning",
+            message=f"The scores have Gaussian noise. {_claim(loss, f'each validation or test {result.counted}')}",
+        )
+
+
+def costly_mechanisms(result: Result, filters: Filters) -> list[str]:
+    """Return the protections of a run that can have made its model worse."""
+    noise = ["the noise of training.differentialPrivacy"] if result.network and result.network.patient_privacy else []
+    return [*noise, *_described(name for names in filters.values() for name in names)]
+
+
+def patient_loss(site: SiteResult, network: Network) -> Loss | None:
+    """Return the loss of a site's training patient; None without noise, or if foreign code only claims it."""
+    if network.runs_foreign_code:
+        return None
+    if site.patient_loss:
+        return _loss(site.patient_loss)
+    settings = _SETTINGS.fullmatch(network.patient_privacy)
+    return Loss(float(settings[1]) if settings[1] else None, float(settings[2])) if settings else None
+
+
+def update_loss(site: SiteResult) -> Loss | None:
+    """Return the loss of a site's whole data set through the noise of its filters."""
+    if site.update_loss:
+        return _loss(site.update_loss)
+    return Loss(site.spent_epsilon, site.delta) if site.spent_epsilon else None
+
+
+def score_loss(result: Result) -> Loss | None:
+    """Return the loss of a held-out patient; None without noise, or if foreign code only claims it."""
+    network = result.network or Network()
+    is_foreign = network.runs_foreign_code or not result.is_built_in  # version 0.4 recorded only the latter
+    return _loss(network.score_loss) if network.score_loss and not is_foreign else None
+
+
+def _of_filters(senders: Sequence[SiteResult], filters: Filters) -> Iterator[Finding]:
+    groups: dict[str, list[SiteResult]] = {}
+    for site in senders:
+        if mechanisms := _described(filters.get(site.name, ())):
+            groups.setdefault(" and ".join(mechanisms), []).append(site)
+    for described, sites in groups.items():
+        # The spent ε of a site without noise in this job is that of other jobs.
+        losses = [update_loss(site) if _NOISY.intersection(filters[site.name]) else None for site in sites]
+        loss = _largest(losses) if all(losses) else None
+        claim = _claim(loss, WHOLE_SITE) if loss else "That has no ε, and is no guarantee."
+        yield Finding(
+            code="UpdatesFiltered",
+            severity="note",
+            sites=tuple(site.name for site in sites) if len(sites) < len(senders) else (),
+            message=f"The updates were filtered by {described}. {claim}",
+            remedy=_COST.format("A filter"),
+        )
+
+
+def _described(names: Iterable[str]) -> list[str]:
+    return [_MECHANISMS[name] for name in dict.fromkeys(names) if name in _MECHANISMS]
+
+
+def _claim(loss: Loss, whom: str, condition: str = "") -> str:
+    if flaw := flaw_of(loss):
+        return f"That is no guarantee: {flaw}."
+    return f"That gives {whom} differential privacy with {shown(loss)}{condition}."
+
+
+def _largest(losses: Iterable[Loss | None]) -> Loss | None:
+    def weakness(loss: Loss) -> tuple[bool, float]:
+        return not loss.is_meaningful, math.inf if loss.epsilon is None else loss.epsilon
+
+    return max(filter(None, losses), key=weakness, default=None)
+
+
+def _loss(record: PrivacyLoss) -> Loss:
+    return Loss(record.epsilon, record.delta, record.epsilon_of_change)

@@ -1,0 +1,38 @@
+"""One entry in a run's list of findings. `fedward_cli.report.findings` makes the list."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from fedward_cli.records.files import Record
+from fedward_protocol.datasets.comparison import listed
+
+Severity = Literal["error", "warning", "note"]
+"""An error has ended the job, a warning needs action, and a note matters to whoever quotes the result."""
+SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note")
+
+# The codes of the problems that only a local run can record.
+DATA_CHANGED = "DataChanged"
+RESULT_OUTDATED = "ResultOutdated"
+LABELS_CONTRADICTED = "LabelsContradicted"
+WRONG_LABELS_LEARNT = "WrongLabelsLearnt"
+
+
+class Finding(Record):
+    """A fact about one run. It names no case, because reports are passed on."""
+
+    code: str
+    severity: Severity = "warning"
+    sites: tuple[str, ...] = ()
+    """Empty if the finding concerns the whole run."""
+    message: str
+    remedy: str = ""
+
+    @property
+    def where(self) -> str:
+        """The first sites, and the number of the others."""
+        return listed(self.sites, 6)
+
+    def __str__(self) -> str:
+        text = f"{self.message} {self.remedy}".rstrip()
+        return f"{self.where}: {text}" if self.sites else text

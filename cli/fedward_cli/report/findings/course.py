@@ -1,0 +1,71 @@
+"""The findings about the course of a job: its failure, its problems, missed rounds and an incomplete model."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Finding, Problem, Result
+from fedward_cli.records.findings import DATA_CHANGED
+from fedward_cli.report.data import explain
+from fedward_cli.report.wording import plural, sentence
+from fedward_protocol.reasons import Reason
+
+MODEL_INCOMPLETE = "ModelIncomplete"
+_REMEDIES = {DATA_CHANGED: "Earlier rounds used the earlier data. For a model of today's data alone, start a new run."}
+
+
+def course_findings(result: Result, out: Path) -> Iterator[Finding]:
+    """Yield what went otherwise than planned."""
+    if failure := result.failure:
+        when = f" in round {failure.round}" if failure.round else ""
+        message = sentence(f"the job failed{when}: {explain(failure.reason, failure.detail)}")
+        yield Finding(code=failure.reason, severity="error", message=message, remedy=failure.remedy)
+    yield from (_of_problem(each) for each in result.problems if each.reason != Reason.ROUND_CLOSED)
+    yield from _missed_rounds(result)
+    if _has_local_tensors(result, out):
+        yield Finding(
+            code=MODEL_INCOMPLETE,
+            severity="note",
+            message="Each site was scored with its own tensors of model.local. The model file lacks them.",
+            remedy="Get a site's whole model with fedward models get.",
+        )
+
+
+def _has_local_tensors(result: Result, out: Path) -> bool:
+    try:
+        return bool(Folder(out).read_plan().model.local)  # the results of releases before 0.6 do not record it
+    except (OSError, InputError):
+        return result.network is not None and result.network.has_local_tensors
+
+
+def _of_problem(problem: Problem) -> Finding:
+    return Finding(
+        code=problem.reason,
+        sites=(problem.site,) if problem.site else (),
+        message=sentence(problem.detail or explain(problem.reason, "")),
+        remedy=problem.remedy or _REMEDIES.get(problem.reason, ""),
+    )
+
+
+def _missed_rounds(result: Result) -> Iterator[Finding]:
+    """A site that has failed is not awaited, so no round records it as missing."""
+    troubled = {problem.site for problem in result.problems}
+    rounds = {
+        site.name: site.rounds
+        for site in result.sites
+        if site.name in troubled and not site.is_external and site.rounds < result.rounds_done
+    }
+    if not rounds:
+        return
+    fewest, most = min(rounds.values()), max(rounds.values())
+    counted = f"{fewest} to {most}" if fewest < most else str(most)
+    subject = "This site" if len(rounds) == 1 else "These sites"
+    yield Finding(
+        code=Reason.ROUND_CLOSED,
+        sites=tuple(rounds),
+        message=f"{subject} trained in only {counted} of {plural(result.rounds_done, 'round')}.",
+        remedy="Look at the trainer's log. For a slow site, raise rounds.deadline.",
+    )

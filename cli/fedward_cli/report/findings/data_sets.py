@@ -1,0 +1,90 @@
+"""The findings about the sites' data sets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from fedward_cli.records import DataWarning, Finding, Result
+from fedward_cli.report.wording import plural, sentence
+from fedward_protocol.datasets.comparison import listed
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.label_check.evidence import Cause
+from fedward_protocol.reasons import Reason
+
+_NOTES = (NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.CASES_REPEATED, NoticeCode.CLASS_SHARES_DIFFER)
+"""Sound data sets have these too."""
+_OF_MOVED_MASKS = (NoticeCode.MASKS_MISPLACED, NoticeCode.LABEL_INTENSITY_UNUSUAL, NoticeCode.LABEL_ON_BLANK)
+_SYMPTOMS: Mapping[str, Sequence[str]] = {
+    Cause.MIRRORED: _OF_MOVED_MASKS,
+    Cause.TRANSPOSED: _OF_MOVED_MASKS,
+    Cause.SKIPPED: (NoticeCode.SLICES_SKIPPED,),
+}
+"""For a verdict on a site's labels, the warnings with which the data check has reported the same fault."""
+
+
+def data_findings(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+    """Yield the warnings of the data check, the cases that were left out, and the traits of the data sets."""
+    yield from of_warnings([each for each in warnings if not _is_symptom(each, result)])
+    yield from _unexplained_skips(result, warnings)
+    if aside := [f"{site.set_aside_cases} at {site.name}" for site in result.sites if site.set_aside_cases]:
+        yield Finding(
+            code="CasesSetAside",
+            severity="note",
+            message=f"Hospitals have set cases aside: {', '.join(aside)}. If these were hard, the scores are too high.",
+            remedy="Report the reasons with the result.",
+        )
+    if sites := result.sites_with(Trait.SLICES_UNDRAWN):
+        yield Finding(
+            code=Trait.SLICES_UNDRAWN,
+            severity="note",
+            sites=sites,
+            message="Only some slices are drawn. Errors in the others are not counted, so the Dice can be too good.",
+            remedy="Test on fully drawn scans.",
+        )
+    if sites := result.sites_with(Trait.PATIENTS_UNDECLARED):
+        is_private = result.network is not None and bool(result.network.patient_privacy or result.network.score_loss)
+        effect = "the scores may be too high" + (", and ε holds only for each case" if is_private else "")
+        yield Finding(
+            code=Trait.PATIENTS_UNDECLARED,
+            severity="warning" if is_private else "note",
+            sites=sites,
+            message=f"Patients were not declared. If one has several cases, {effect}.",
+            remedy="Declare them in labels.csv or dataset.json.",
+        )
+
+
+def of_warnings(warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+    """Yield one finding for the warnings that differ only in their site and their number of cases."""
+    groups: dict[tuple[str, str, str], list[DataWarning]] = {}
+    for warning in warnings:
+        groups.setdefault((warning.code, warning.statement or warning.message, warning.remedy), []).append(warning)
+    for (code, statement, remedy), group in groups.items():
+        counts = {"skipped": sum(each.skipped for each in group), "affected": sum(each.affected for each in group)}
+        effects = [f"{plural(count, 'case')} {effect}" for effect, count in counts.items() if count]
+        yield Finding(
+            code=code,
+            severity="note" if code in _NOTES else "warning",
+            sites=tuple(dict.fromkeys(site for each in group for site in each.sites)),
+            message=sentence("; ".join([statement, *effects])),
+            remedy=remedy,
+        )
+
+
+def _is_symptom(warning: DataWarning, result: Result) -> bool:
+    verdicts = (site.label_check for site in result.sites if (site.name,) == warning.sites)
+    return any(verdict and warning.code in _SYMPTOMS.get(verdict.reason, ()) for verdict in verdicts)
+
+
+def _unexplained_skips(result: Result, warnings: Sequence[DataWarning]) -> Iterator[Finding]:
+    skipped = [
+        f"{site.skipped_cases} at {site.name}"
+        for site in result.sites
+        if site.skipped_cases > sum(each.skipped for each in warnings if site.name in each.sites)
+    ]
+    if skipped:
+        yield Finding(
+            code=Reason.CASE_UNREADABLE,
+            message=f"Unusable cases were skipped: {listed(skipped)}.",
+            remedy="Run fedward data check at the site to see which, and why.",
+        )

@@ -1,0 +1,40 @@
+"""The findings from the check of labels."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.records import Finding, Result
+from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_protocol.kept_models import LABELS_PAGE
+from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, WARNINGS
+
+
+def label_findings(result: Result) -> Iterator[Finding]:
+    """Yield the verdicts of the sites whose labels and model disagree."""
+    verdicts = {site.name: site.label_check for site in result.sites if site.label_check}
+    for site, verdict in verdicts.items():
+        if verdict.reason in WARNINGS:
+            message = verdict.statement or verdict.detail
+            yield Finding(code=verdict.reason, sites=(site,), message=message, remedy=verdict.remedy)
+    if weak := tuple(site for site, verdict in verdicts.items() if verdict.reason == MODEL_TOO_WEAK):
+        yield Finding(
+            code=MODEL_TOO_WEAK,
+            severity="note",
+            sites=weak,
+            message="When the labels were checked, the model fitted them too poorly to judge them.",
+            remedy=f"If the scores are poor too, look at {LABELS_PAGE}.",
+        )
+
+
+def label_pages(finding: Finding, out: Path) -> dict[str, Path]:
+    """Return each site's page with the cases behind a finding, relative to `out`. Only a local run has any."""
+    if finding.code not in (*WARNINGS, MODEL_TOO_WEAK, LABELS_CONTRADICTED):
+        return {}
+    folder = Folder(out)
+    pages = {site: folder.trainer(site) / LABELS_PAGE for site in finding.sites}
+    # Only the owner of a run may look into its trainers' folders.
+    return {site: page.relative_to(folder.out) for site, page in pages.items() if os.access(page, os.R_OK)}

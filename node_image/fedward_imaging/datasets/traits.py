@@ -1,0 +1,21 @@
+"""Find the traits of a data set that a trainer reports to the hub."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from fedward_imaging.datasets.dataset import Listed
+from fedward_imaging.datasets.splits.patients import patient_sources
+from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.plan import Data
+
+
+def traits_of(cases: Sequence[Listed[Any]], data: Data) -> tuple[str, ...]:
+    """Return the traits of the data sets of these cases. They follow from declarations, never from a scan or mask."""
+    folders = {case.folder.root: case.folder for case in cases}.values()
+    applies = {
+        Trait.PATIENTS_UNDECLARED: any(not patient_sources(folder, data) for folder in folders),
+        Trait.SLICES_UNDRAWN: any(folder.skips_slices for folder in folders),
+    }
+    return tuple(trait.value for trait in applies if applies[trait])
