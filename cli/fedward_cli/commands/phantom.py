@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
+from fedward_cli.errors import InputError
 from fedward_cli.installation import require
+
+_SIZE = "32"
+_LAYOUT = "brats2023"
 
 
 def register(app: typer.Typer) -> None:
@@ -18,23 +23,46 @@ def register(app: typer.Typer) -> None:
 def phantom(
     out: Annotated[Path, typer.Argument(help="Folder to write to, with one folder for each site.")],
     sites: Annotated[int, typer.Option(min=1, max=4, help="Number of sites: north, south, east, west.")] = 4,
-    size: Annotated[str, typer.Option(help="Voxels of the volumes: 32, or 240x240x155.")] = "32",
+    size: Annotated[str, typer.Option(help="Voxels of the volumes: 32, or 240x240x155.")] = _SIZE,
     seed: Annotated[int, typer.Option(min=0, max=2**31 - 1, help="Another seed gives other patients.")] = 0,
-    layout: Annotated[str, typer.Option("--format", help="brats2023, or brats2021 with its label 4.")] = "brats2023",
+    layout: Annotated[str, typer.Option("--format", help="brats2023, or brats2021 with its label 4.")] = _LAYOUT,
     table: Annotated[bool, typer.Option("--table", help="13 sites with 285 patients, in place of --sites.")] = False,
+    realistic: Annotated[
+        bool, typer.Option("--realistic", help="The demo's scans: whole heads in thick slices, with test patients.")
+    ] = False,
 ) -> None:
-    """Generate test data: MNI152 anatomy with synthetic tumours and one scanner a site, in BraTS folders."""
+    """Generate synthetic brain MRI with tumours, for several hospitals.
+
+    The anatomy is the MNI152 atlas, and each site has its own scanner. By default, the scans are tiny BraTS cases.
+    """
     require("phantom", "fedward phantom")
+    from fedward_cli.data.phantom import SITES, TABLE_SITES, parse_size, write_sites
+
+    if realistic:
+        if table or (size, layout) != (_SIZE, _LAYOUT):
+            raise InputError("--realistic: has its own sites, size and layout; leave out --table, --size and --format")
+        _write_heads(out, sites, seed)
+        return
+    chosen = TABLE_SITES if table else SITES[:sites]
+    total = sum(sum(site.training + site.validation) for site in chosen)
+    _show_progress(write_sites(out, chosen, parse_size(str(size)), seed, layout), total)
+    for site in chosen:
+        typer.echo(f"{out / site.name}: {sum(site.training)} synthetic training cases, {sum(site.validation)} held out")
+
+
+def _write_heads(out: Path, sites: int, seed: int) -> None:
+    from fedward_cli.data.phantom_heads import HOSPITALS, write_hospitals
+
+    chosen = HOSPITALS[:sites]
+    _show_progress(write_hospitals(out, chosen, seed), sum(each.patients for each in chosen))
+    typer.echo(f"Synthetic MRI of brain tumours is in {out}.")
+    typer.echo(f"Patients to train on: {', '.join(f'{each.name} {each.training}' for each in chosen)}")
+
+
+def _show_progress(patients: Iterable[str], total: int) -> None:
     from rich.console import Console
     from rich.progress import track
 
-    from fedward_cli.data.phantom import SITES, TABLE_SITES, parse_size, write_sites
-
-    chosen = TABLE_SITES if table else SITES[:sites]
-    total = sum(sum(site.training + site.validation) for site in chosen)
     console = Console(stderr=True)
-    patients = write_sites(out, chosen, parse_size(str(size)), seed, layout)
     for _ in track(patients, "generating", total, console=console, transient=True, disable=not console.is_terminal):
         pass
-    for site in chosen:
-        typer.echo(f"{out / site.name}: {sum(site.training)} training cases, {sum(site.validation)} held out")

@@ -44,11 +44,11 @@ CONTRASTS = {
 }
 """Intensities of grey matter, white matter, fluid; necrosis, oedema, enhancing tumour."""
 
-_README = """\
+README = """\
 # Synthetic data
 
 No patient has been scanned for it. Never mix it with patients' data.
-Written by `fedward phantom`; `split.json` names the cases to train on and those held out for validation.
+Written by `fedward phantom`; `split.json` names the cases to train on and those held out.
 
 Anatomy: ICBM 2009a nonlinear symmetric atlas of the MNI152 brains, copyright (C) 1993-2009 Louis Collins, \
 McConnell Brain Imaging Centre, Montreal Neurological Institute, McGill University, taken from nilearn (BSD). \
@@ -155,8 +155,7 @@ def write_sites(
     options = {"sites": [site.name for site in sites], "shape": list(shape), "seed": seed, "format": layout}
     if _has_phantom(out, options):
         return
-    if out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise InputError(f"{out}: contains other or incomplete data; name another folder or delete it")
+    require_empty(out)
     for number, site in enumerate(sites, 1):
         split: dict[str, list[str]] = {}
         for part, first, (high, low) in (("training", 1, site.training), ("validation", 501, site.validation)):
@@ -171,10 +170,16 @@ def write_sites(
                 for kind, volume in volumes.items():
                     _write_volume(out / site.name / name / f"{name}{naming.endings[kind]}.nii.gz", volume, shape)
                 yield name
-        (out / site.name / "README.md").write_text(_README, encoding="utf-8")
+        (out / site.name / "README.md").write_text(README, encoding="utf-8")
         (out / site.name / "split.json").write_text(json.dumps(split, indent=2) + "\n")
         mark_synthetic(out / site.name)
     (out / "phantom.json").write_text(json.dumps(options))
+
+
+def require_empty(out: Path) -> None:
+    """Raise an InputError unless a folder is new or empty."""
+    if out.exists() and (not out.is_dir() or any(out.iterdir())):
+        raise InputError(f"{out}: contains other or incomplete data; name another folder or delete it")
 
 
 def _has_phantom(out: Path, options: Mapping[str, Any]) -> bool:
@@ -194,7 +199,7 @@ def warp_atlas(size: int, rng: np.random.Generator) -> Volume:
     Returns:
         The shares of grey matter, white matter and fluid in each voxel: [3, x, y, z].
     """
-    tissues, origin = _atlas(FIELD_MM / size)
+    tissues, origin = read_atlas(FIELD_MM / size)
     linear = Rotation.from_rotvec(rng.uniform(-0.12, 0.12, 3)).as_matrix() * rng.uniform(0.95, 1.05, 3)
     bend = np.stack([4 * smooth_field(size, 5, rng) for _ in range(3)])
     source = np.tensordot(linear, _positions(size), 1) + bend - origin[:, None, None, None]
@@ -202,7 +207,7 @@ def warp_atlas(size: int, rng: np.random.Generator) -> Volume:
 
 
 @cache
-def _atlas(spacing: float) -> tuple[Volume, NDArray[np.floating]]:
+def read_atlas(spacing: float) -> tuple[Volume, NDArray[np.floating]]:
     """Read the tissues at 1 mm, without detail finer than `spacing`, and the position of their first voxel."""
     # Found without importing nilearn, which would load scikit-learn.
     package = importlib.util.find_spec("nilearn")
@@ -268,6 +273,11 @@ def _write_volume(path: Path, cube: NDArray[Any], shape: Sequence[int]) -> None:
     padded = np.pad(cube, [(max(0, length - edge + 1) // 2,) * 2 for length in shape])
     starts = (np.array(padded.shape) - shape) // 2
     values = padded[tuple(slice(start, start + length) for start, length in zip(starts, shape, strict=True))]
-    image = nibabel.nifti1.Nifti1Image(values, np.diag([spacing, spacing, spacing, 1]))  # type: ignore[no-untyped-call]
+    write_nifti(path, values, (spacing, spacing, spacing))
+
+
+def write_nifti(path: Path, values: NDArray[Any], spacing: Sequence[float]) -> None:
+    """Write a compressed volume; the same values give the same bytes."""
+    image = nibabel.nifti1.Nifti1Image(values, np.diag([*spacing, 1]))  # type: ignore[no-untyped-call]
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(gzip.compress(image.to_bytes(), 3, mtime=0))  # a time would make each run differ

@@ -2,13 +2,16 @@
 
 import hashlib
 import json
+import shutil
 
 import nibabel
 import numpy as np
 import pytest
 
 from fedward_cli.data.phantom import ENHANCING, SITES, write_sites
+from fedward_cli.data.phantom_heads import Hospital, write_hospitals
 from fedward_cli.errors import InputError
+from fedward_cli.folders.synthetic import is_synthetic
 from fedward_imaging.datasets.dataset import load
 from fedward_protocol.plan import Data
 
@@ -74,3 +77,37 @@ def test_seed_size_and_format_can_be_chosen(made, tmp_path):
     next(write_sites(tmp_path / "old", SITES, (24, 21, 16), layout="brats2021"))
     labels = np.asarray(nibabel.load(tmp_path / "old/north/BraTS2021_01001/BraTS2021_01001_seg.nii.gz").dataobj)
     assert (labels.shape, labels.max()) == ((24, 21, 16), 4)
+
+
+def test_scans_count_as_synthetic_until_others_are_mixed_in(made, tmp_path):
+    site = shutil.copytree(made / "west", tmp_path / "west")
+    first, second, *_ = sorted(site.glob("*/*-t1c.nii.gz"))
+    (site / "dataset.json").write_text("{}")
+    assert all(map(is_synthetic, (site, first.parent, first)))
+    assert not is_synthetic(tmp_path)
+
+    (site / "linked").symlink_to(made / "north")
+    assert not is_synthetic(site)
+    (first.parent / "real.nii.gz").write_bytes(b"added")
+    second.write_bytes(b"replaced")
+    assert [is_synthetic(each) for each in (first.parent, second, first)] == [False, False, True]
+
+
+def test_realistic_heads_are_completed_after_an_interruption_and_then_kept(made, tmp_path):
+    hospitals = [Hospital("west", training=2, validation=1, test=1, blur=0.5, noise=0.03)]
+    name = next(write_hospitals(tmp_path, hospitals))
+    begun = digests(tmp_path / "west")
+
+    assert len(list(write_hospitals(tmp_path, hospitals))) == 4
+
+    assert begun.items() < digests(tmp_path / "west").items()
+    assert all(map(is_synthetic, (tmp_path / "west", tmp_path / "new")))
+    split = json.loads((tmp_path / "west/split.json").read_text())
+    assert [len(split[part]) for part in ("training", "validation", "test")] == [2, 1, 1]
+    flair = nibabel.load(tmp_path / f"west/imagesTr/{name}_0000.nii.gz").get_fdata()
+    labels = nibabel.load(tmp_path / f"west/labelsTr/{name}.nii.gz").get_fdata()
+    assert np.median(flair[labels == 1]) > np.percentile(flair[labels == 0], 85)  # oedema is bright in FLAIR
+    assert list(write_hospitals(tmp_path, hospitals)) == []
+    for folder in (tmp_path, made):
+        with pytest.raises(InputError, match="contains other or incomplete data"):
+            list(write_hospitals(folder, hospitals, seed=1))
