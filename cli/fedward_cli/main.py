@@ -17,6 +17,7 @@ except ImportError:
 from fedward_cli.commands import deprecated_cluster, deprecated_local
 from fedward_cli.commands.audit import audit, verify
 from fedward_cli.commands.options import Arguments, Job, Namespace, Overrides, Rounds, Sites, Source
+from fedward_cli.commands.overview import Overview
 from fedward_cli.commands.phantom import phantom
 from fedward_cli.commands.results import report, track, watch
 from fedward_cli.commands.run import plan, run
@@ -49,10 +50,12 @@ __all__ = [
 ]
 
 _GROUPS = ("run", "results", "phantom", "data", "predict", "models", "admin", "dump", "audit")
-"""The modules of `fedward_cli.commands`, in the order of the help."""
+"""The modules of `fedward_cli.commands`."""
 
 app = typer.Typer(
     name="fedward",
+    cls=Overview,
+    context_settings={"help_option_names": ["--help", "-h"]},
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     help="Federated learning for medical imaging: train one model at many hospitals without moving patient data.",

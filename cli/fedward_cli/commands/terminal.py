@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import re
+import shutil
+import sys
+import textwrap
 from typing import TYPE_CHECKING
 
 import typer
@@ -13,8 +17,19 @@ if TYPE_CHECKING:
 
 
 def warn(text: str) -> None:
-    """Print to standard error, without control characters."""
-    typer.echo(printable(text), err=True)
+    """Print to standard error, without control characters. On a terminal, lines break between words."""
+    text = printable(text)
+    if sys.stderr.isatty():
+        width = shutil.get_terminal_size().columns
+        text = "\n".join(_wrap(line, width) for line in text.split("\n"))
+    typer.echo(text, err=True)
+
+
+def _wrap(line: str, width: int) -> str:
+    """Break a line between words, but not within a command or a piece of JSON, which users copy."""
+    joined = re.sub(r"`[^`]*`|\{.*\}|\S*pip install .*", lambda code: code[0].replace(" ", "\0"), line)
+    wrapped = textwrap.fill(joined, width, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False)
+    return wrapped.replace("\0", " ")
 
 
 def progress_view(*, stderr: bool = False) -> View:

@@ -11,6 +11,7 @@ from typing import Any
 
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
+from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
 from fedward_imaging.datasets.refusals import descriptions_for, explain
 from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey, survey
@@ -19,7 +20,7 @@ from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.comparison import Difference, compare_sites
 from fedward_protocol.datasets.inspection import Inspection
 from fedward_protocol.plan import Data
-from fedward_protocol.reasons import RefusedError
+from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +70,8 @@ def check_folders(
             message, _, advice = explain(refused).partition("; ")
             remedy = advice or "correct this and check again; no case can be used until then"
             problem = Notice(refused.reason, 0, message, remedy, setting=descriptions_for(refused))
+            if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (advice := _parent_advice(folder)):
+                problem = Notice(refused.reason, 0, message, advice)
             surveys[folder] = Survey(Inspection(), None, [], [problem])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
     # A column that lists findings has become a target for each.
@@ -76,6 +79,20 @@ def check_folders(
     differences = compare_sites(statistics, list(names.values()) if targets else [])
     differences += compare_patterns({str(folder): each.brightness for folder, each in surveys.items()})
     return Report(data, surveys, differences, targets or {})
+
+
+def _parent_advice(folder: Path) -> str:
+    """Return the remedy for a folder such as `images/` beside `masks/`, and an empty text for any other."""
+    own = folder.absolute()
+    try:
+        siblings = [each for each in own.parent.iterdir() if each.is_dir()]
+    except OSError:
+        return ""
+    scans = [each for each in siblings if is_named_scan(own.parent, each)]
+    masks = [each for each in siblings if mentions_masks(each.name)]
+    if not (scans and masks and own in scans + masks):
+        return ""
+    return f"name the folder above it, {folder.parent if folder.name else '..'}, which has both scans and masks"
 
 
 def _document(folder: Path, found: Survey) -> dict[str, Any]:

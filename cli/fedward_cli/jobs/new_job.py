@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
 from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.program_files import included_paths, program_files
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
@@ -80,9 +82,11 @@ def new_job(
         return [_job(task_of_job(None, has_targets=bool(spec["data"].get("targets"))).name, spec)]
     path = source.resolve()
     stem = path.parent.name if path.stem == "train" else path.stem  # else most jobs would have the same name
-    name = re.sub(r"[^a-z0-9]+", "-", stem.lower()).strip("-")[:50] or "job"
+    name = _as_name(stem) or "job"
     config_map = f"{name}-code"
     if source.is_dir():
+        if not (source / "configs").is_dir():
+            raise InputError(_explain_folder(source, arguments))
         model: dict[str, Any] = {"bundle": {"configMap": config_map}}
         try:
             files = read_bundle(source)
@@ -100,6 +104,28 @@ def new_job(
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
         _job(name, plain_spec({"format": "files"}) | {"model": model}),
     ]
+
+
+def _explain_folder(source: Path, arguments: Sequence[str]) -> str:
+    """Return the error for a folder that is given as a job's source, but is no MONAI bundle."""
+    run = Folder(source)
+    if run.plan.exists():
+        return (
+            f"{source}: is the folder of a run, whose settings are in {source / run.plan.relative_to(run.out)}; "
+            "for their reasons, give `fedward plan` the run's job file or --site options; "
+            f"to resume it, repeat its command with `--out {shlex.quote(str(source))}`"
+        )
+    sites: dict[str, Path] = {}
+    for number, folder in enumerate(filter(Path.is_dir, (source, *map(Path, arguments))), 1):
+        name = _as_name(folder.resolve().name)
+        sites[name if name and name not in sites else f"site-{number}"] = folder
+    options = " ".join(f"--site {name}={shlex.quote(str(folder))}" for name, folder in sites.items())
+    return f"{source}: to train on folders of scans, write `{options}`; a MONAI bundle would need a folder configs/"
+
+
+def _as_name(text: str) -> str:
+    """Reduce a text to the characters that the name of a job or a site may have."""
+    return re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")[:50]
 
 
 def site_documents(
