@@ -1,7 +1,7 @@
 site_name: Fedward
 site_description: Train one medical-imaging model across many hospitals without moving a scan.
 theme: {name: material, font: false}
-extra_css: [tables.css]
+extra_css: [reference/tables.css]
 strict: true
 validation:
   anchors: warn
@@ -10,10 +10,9 @@ hooks: [scripts/redirects.py]
 # These pages only forward readers of the repository. The site has redirects instead.
 exclude_docs: |
   /*.md
-  !/index.md
-  /decisions/
+  !/README.md
 nav:
-  - Home: index.md
+  - Home: README.md
   - Tutorials:
       - From pictures and masks to a model: tutorials/first-model.md
       - From public scans to a prediction: tutorials/tutorial.md
@@ -39,6 +38,7 @@ nav:
           - Start from existing weights: how-to/existing-weights.md
           - Large models and slow links: how-to/large-models.md
           - Evaluate a model: how-to/evaluation.md
+          - Improve a poor score: how-to/poor-score.md
           - Read and share a report: how-to/reports.md
           - Predict: how-to/predict.md
       - Hospital administrators:

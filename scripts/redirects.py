@@ -3,10 +3,21 @@
 `/privacy/#scores` leads to `/explanation/privacy/#scores`. File names must therefore be unique across the folders.
 """
 
-import re
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
+
+_MERGED = {
+    "cli": "reference/commands",
+    "cluster": "reference/resources",
+    "daily-work": "how-to/researcher",
+    "labels": "how-to/classification",
+    "links": "how-to/large-models",
+    "monitoring": "reference/alerts",
+    "researcher-cluster": "how-to/cluster-job",
+    "tracking": "how-to/reports",
+}
+"""Pages that were renamed or became part of another."""
 
 # Only the script can keep the anchor, because a browser drops it when it follows a refresh.
 _REDIRECT = """<!doctype html>
@@ -23,11 +34,7 @@ def on_post_build(config: MkDocsConfig) -> None:
     """Write a redirect to each page, at the address that lacks the page's folder."""
     docs = Path(config.docs_dir)
     targets = {page.stem: f"{page.parent.name}/{page.stem}" for page in docs.glob("*/[a-z]*.md")}
-    # A page that became part of another has no file of its name in a folder, only the one that forwards.
-    for page in docs.glob("*.md"):
-        if moved := re.match(r"This page has moved to \[(.+?)\.md\]", page.read_text(encoding="utf-8")):
-            targets[page.stem] = moved[1]
-    for name, target in targets.items():
+    for name, target in (targets | _MERGED).items():
         folder = Path(config.site_dir) / name
         folder.mkdir(exist_ok=True)
         redirect = _REDIRECT.format(target=f"../{target}/")

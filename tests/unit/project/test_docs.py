@@ -19,7 +19,7 @@ from fedward_server.state import Phase
 
 ROOT = Path(__file__).resolve().parents[3]
 TROUBLESHOOTING = ROOT / "docs/reference/troubleshooting.md"
-PAGES = sorted([ROOT / "README.md", ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
+PAGES = sorted([*ROOT.glob("*.md"), ROOT / "hack/kube/README.md", *(ROOT / "docs").rglob("*.md")])
 OPERATOR = ROOT / "operator/fedward_operator"
 SOURCES = [
     *(path for path in sorted(OPERATOR.rglob("*.py")) if path.name != "reasons.py"),
@@ -96,12 +96,16 @@ def has_target(link, page):
     return target.exists() and not (anchor and target.suffix == ".md" and anchor not in anchors(target))
 
 
+def links_in(tree, *patterns, lines_with=""):
+    """Collect the links to the manual in some files of a source tree."""
+    files = [path for pattern in patterns for path in tree.glob(pattern) if path.is_file()]
+    lines = (line for path in files for line in path.read_text(encoding="utf-8", errors="replace").splitlines())
+    return set(re.findall(r"docs/[\w/-]+\.md(?:#[\w-]+)?", "\n".join(line for line in lines if lines_with in line)))
+
+
 def printed_links(tree):
-    """Collect the links to the manual in what a source tree ships. Its README is in the package's metadata."""
-    shipped = ("*/fedward*/**/*.py", "charts/**/*.*", "examples/*.yaml", "scripts/*.sh", "README.md", "SECURITY.md")
-    files = [path for pattern in shipped for path in tree.glob(pattern)]
-    text = "\n".join(path.read_text(encoding="utf-8", errors="replace") for path in files if path.is_file())
-    return set(re.findall(r"docs/[\w/-]+\.md(?:#[\w-]+)?", text))
+    """Collect the links in the messages of a source tree's packages, charts and scripts."""
+    return links_in(tree, "*/fedward*/**/*.py", "charts/**/*.*") | links_in(tree, "scripts/*.sh", lines_with='fail "')
 
 
 def blocks(page):
@@ -161,8 +165,14 @@ def test_the_links_in_a_releases_messages_and_charts_still_have_a_target(release
     assert {link for link in found if not has_target(link, ROOT / "README.md")} == set()
 
 
+def test_only_pages_that_a_release_names_lie_beside_the_index():
+    named = {link.partition("#")[0] for release in RELEASES for link in printed_links(releases.unpacked(release))}
+    assert {f"docs/{page.name}" for page in ROOT.glob("docs/*.md")} - named == {"docs/README.md"}
+
+
 def test_todays_messages_and_charts_link_to_pages_without_a_detour():
-    found = printed_links(ROOT) - {"docs/index.md"}
+    found = printed_links(ROOT) | links_in(ROOT, "examples/*.yaml", "scripts/*.sh", "*.md")
+    found.discard("docs/README.md")
     assert {link for link in found if link.count("/") == 1 or not has_target(link, ROOT / "README.md")} == set()
 
 
