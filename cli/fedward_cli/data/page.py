@@ -15,8 +15,9 @@ from PIL import Image
 from fedward_cli.data.check import Report
 from fedward_cli.data.text import differences_text, survey_text, visible
 from fedward_imaging.datasets.dataset import read_case
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import Survey
-from fedward_imaging.survey.site import find_folder
 from fedward_imaging.survey.slices import Colour, colour, draw_slices
 from fedward_protocol.datasets.labels import label_name
 
@@ -57,7 +58,7 @@ def _cases(
     root: Path, report: Report, found: Survey, most: int, palette: dict[str, Colour]
 ) -> Iterator[dict[str, Any]]:
     """Draw one case at a time. The palette gives a label the same colour in all data sets."""
-    folder = find_folder(root, report.data.format, report.targets, any_task=True)
+    folder = open_dataset(root, Selection.for_check(report.data, targets=report.targets)).folder
     cases = {case.name: case for case, _ in found.sides}
     colours = {name: palette.setdefault(label_name(name), colour(len(palette))) for name in folder.label_values}
     for name in _chosen(found, most):

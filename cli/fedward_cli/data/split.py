@@ -16,18 +16,13 @@ from fedward_cli.data.options import Progress, data_section, no_progress, wanted
 from fedward_cli.data.subset import read_source, write_subset
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
-from fedward_imaging.datasets.dataset import case_patients, check, normal_name, split_cases
-from fedward_imaging.datasets.incomplete import with_incomplete_cases
+from fedward_imaging.datasets.dataset import normal_name
+from fedward_imaging.datasets.opening import CheckedDataset, open_dataset, scan_reader
 from fedward_imaging.datasets.refusals import explain
-from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
-from fedward_imaging.datasets.splits.notices import notices_of
-from fedward_imaging.datasets.splits.split_files import follow_split_json
-from fedward_imaging.datasets.voxels.checks import with_common_dimensions
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey.classes import classes_beside
-from fedward_imaging.survey.site import find_folder, problems_of
-from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_imaging.survey.site import problems_of
 from fedward_protocol.datasets.notices import NoticeCode
-from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
 TEST = "test"
@@ -99,19 +94,17 @@ def split_dataset(
     _check_folders(source, out)
 
     def read(wanted: Folder) -> list[Checked[None]]:
-        found = check(wanted, wanted.channels, lambda *_: progress("reading", len(wanted.cases)), threads)
-        return with_common_dimensions(found)
+        return scan_reader(wanted.channels, lambda *_: progress("reading", len(wanted.cases)), threads)(wanted)
 
     try:
-        folder = find_folder(source, layout, wanted_targets(targets), any_task=True)
-        folder = with_incomplete_cases(folder, folder.channels)
+        dataset = open_dataset(source, Selection.for_check(data, targets=wanted_targets(targets)))
+        folder = dataset.folder
         classes, notices = _classes(source, folder, layout)
         if patient_pattern and not any(re.search(patient_pattern, normal_name(case.name)) for case in folder.cases):
             raise InputError(f"--patient-pattern matches no case; they have names such as {folder.cases[0].name!r}")
-        enrolment = Enrolment(source, has_test=False, is_external=False)
         # Only the voxels show damaged cases, and copies that would put one patient at two sites.
-        checked = check_members(folder, data, enrolment, read)
-        cases = _used_cases(source, folder, checked, data)
+        checked = dataset.check(read)
+        cases = _used_cases(source, checked)
         original = read_source(source, folder, layout, classes)
     except RefusedError as refused:
         raise InputError(f"{source}: {explain(refused)}") from None
@@ -131,11 +124,11 @@ def split_dataset(
             parts[name] = Part(out / name, names, len({case.patient for case in group}))
         for name in parts:
             Path(staging, name).rename(out / name)
-    notices += opt_out_notices(folder, data, enrolment.matches)
-    notices += notices_of(folder, checked, data)
+    notices += dataset.opt_out_notices()
+    notices += checked.notices()
     if classes:
         notices += classes.notices(groups)
-    return SplitResult(parts, problems_of(only_read(checked), folder.unopened), notices, folder.targets)
+    return SplitResult(parts, problems_of(checked.read, folder.unopened), notices, folder.targets)
 
 
 def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None, list[Notice]]:
@@ -170,15 +163,12 @@ def _check_folders(source: Path, out: Path) -> None:
         raise InputError(f"{out}: exists and is no empty folder; nothing is overwritten, so choose another")
 
 
-def _used_cases(source: Path, folder: Folder, checked: Sequence[Checked[None]], data: Data) -> list[Case]:
-    """Return the cases that a job would use, with their patient, and their side if the data set declares it."""
-    declared = follow_split_json(source, folder.cases)
-    patients = case_patients(folder, data, checked)
-    sides = split_cases(folder, checked, data, seed=0)
+def _used_cases(source: Path, checked: CheckedDataset[None]) -> list[Case]:
+    """Return the cases that a job would use, with their patient, and their split if the data set declares it."""
+    drawn = {each.case.files for each in checked.dataset.declared() if each.split is None}
     cases = [
-        replace(case, patient=patient, side=None if case.side is None else side)
-        for case, patient, side in zip(declared, patients, sides, strict=True)
-        if side
+        replace(each.case, patient=each.patient, side=None if each.case.files in drawn else each.split)
+        for each in checked.used
     ]
     if not cases:
         raise InputError(f"{source}: no case can be used; `fedward data check` shows why")

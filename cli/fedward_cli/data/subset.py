@@ -15,14 +15,15 @@ from typing import Any
 from fedward_cli.data.classes import Classes
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import LISTED_FORMATS, PAIRS_FORMAT, TRAINING, VALIDATION, Case, Folder
-from fedward_imaging.datasets.dataset import SPLIT, find_cases, read_case, walk
+from fedward_imaging.datasets.dataset import SPLIT, read_case, walk
 from fedward_imaging.datasets.description import DESCRIPTION, find_description
 from fedward_imaging.datasets.discovery.brats import RELEASES
 from fedward_imaging.datasets.discovery.case_tables import rows_of
-from fedward_imaging.datasets.discovery.classified import find_classified
-from fedward_imaging.datasets.incomplete import lacking_channels, with_incomplete_cases
+from fedward_imaging.datasets.incomplete import lacking_channels
 from fedward_imaging.datasets.legend.declared import declaration_of
 from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.splits.patient_folders import grouping_folders
 from fedward_imaging.datasets.tables.columns import has_column
 from fedward_imaging.datasets.voxels.colours import COLOURS
@@ -30,6 +31,7 @@ from fedward_imaging.io.formats import ending_of
 from fedward_imaging.io.reading import companions
 from fedward_protocol.reasons import RefusedError
 from fedward_protocol.spreadsheets import copied_csv
+from fedward_protocol.tasks import task_of_job
 
 _CREDITS = re.compile(r"licen[cs]e|readme|citation|copying|notice|credits|authors|acknowledge?ment", re.IGNORECASE)
 _CASES = "cases.csv"
@@ -199,8 +201,8 @@ def _read_back(source: Source, cases: Sequence[Case], target: Path) -> tuple[str
 
     try:
         targets = dict.fromkeys(source.folder.targets, ())
-        copy = find_classified(target, targets) if targets else find_cases(target)
-        copy = with_incomplete_cases(copy, copy.channels)
+        task = task_of_job(None, has_targets=bool(targets))
+        copy = open_dataset(target, Selection(task=task, targets=targets, may_lack_channels=True)).folder
         read_case(copy, copy.cases[0], copy.channels)
         if source.classes and not source.classes.are_read_back(cases, target):
             raise refusal("its classes differ")

@@ -105,15 +105,15 @@ def opt_out_findings(job: JobFile) -> Iterator[Finding]:
 def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
     from fedward_imaging.datasets.cases import Notice
     from fedward_imaging.datasets.files import walk
-    from fedward_imaging.datasets.splits.members import match_opt_outs, opt_out_notices
-    from fedward_imaging.survey.site import find_folder
+    from fedward_imaging.datasets.opening import open_dataset
+    from fedward_imaging.datasets.selection import Selection
 
     if spec.model.bundle:
         message = "a MONAI bundle reads the folder by itself, so the patients who have opted out are NOT left out"
         return [Notice(NoticeCode.OPT_OUT_UNKNOWN, 1, message, "Move their files out of the data set.")]
     if spec.model.script is None:
-        folder = find_folder(root, spec.data.format, spec.data.wanted_classes, any_task=False, task=spec.built_in_task)
-        return opt_out_notices(folder, spec.data, match_opt_outs(folder, spec.data))
+        selection = Selection(spec.data, task=spec.built_in_task, targets=spec.data.wanted_classes)
+        return open_dataset(root, selection).opt_out_notices()
     # Only the program knows its cases and patients, so each file stands for one.
     paths = [path.relative_to(root).as_posix() for path in walk(root)[0]]
     matches = match_lines(read_opt_outs(root).lines, (Named([path], [path], [path]) for path in paths))

@@ -20,7 +20,9 @@ from fedward_imaging.classification.pictures import pictures_of_scan
 from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.dataset import Split
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
-from fedward_imaging.datasets.examples import Example, load_checked_examples
+from fedward_imaging.datasets.examples import Example, examples_of_job
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.checks import check_case, check_each
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_imaging.training.cache import Arrays
@@ -84,14 +86,8 @@ def _load(
     folders: Sequence[Path], plan: Plan, check: Callable[[Folder], list[Checked[T]]], *, is_external: bool
 ) -> Split[Example[T]]:
     """Divide each folder by itself. Only a baseline has several, whose names then need a prefix."""
-    targets = plan.data.wanted_classes or {}
-    is_private = plan.training.differential_privacy is not None or plan.evaluation.noise is not None
-    splits = [
-        load_checked_examples(
-            each, plan.data, targets, plan.seed, check, is_external=is_external, is_private=is_private
-        )
-        for each in folders
-    ]
+    selection = Selection.for_job(plan, is_external=is_external)
+    splits = [examples_of_job(open_dataset(root, selection).check(check)) for root in folders]
     if len(splits) == 1:
         return splits[0]
     return Split(
@@ -99,7 +95,7 @@ def _load(
         validation=_joined([split.validation for split in splits]),
         test=_joined([split.test for split in splits]),
         skipped=sum(split.skipped for split in splits),
-        unclassified={side: _joined([split.unclassified[side] for split in splits]) for side in splits[0].unclassified},
+        unclassified={name: _joined([split.unclassified[name] for split in splits]) for name in splits[0].unclassified},
     )
 
 

@@ -1,1 +1,1 @@
-"""From a folder to checked and divided cases. `dataset` and `examples` are the entry points."""
+"""From a folder to checked cases in splits. `opening.open_dataset` is the one entry point."""

@@ -27,6 +27,7 @@ PAIRS_FORMAT = "pairs"
 TRAINING = "training"
 VALIDATION = "validation"
 TEST = "test"
+SPLITS = (TRAINING, VALIDATION, TEST)
 
 T = TypeVar("T")
 
@@ -109,7 +110,6 @@ class Case:
         aliases: other names that the data set has for it or its patient, by which an opt-out can mean it.
         is_blank: it has no mask, and the data set declares that such a scan shows no label.
         has_other_class: it has a class that the job does not list.
-        is_counted: it is in a job's cohort and numbers of cases even if it has none of the job's classes.
         skips_slices: the data set declares that a slice without any label was not drawn.
         may_lack_channels: a channel without a file is read as zeros.
         unread_images: the files that may be a missing channel under a wrong name.
@@ -129,7 +129,6 @@ class Case:
     table: Path | None = None
     is_blank: bool = False
     has_other_class: bool = False
-    is_counted: bool = False
     skips_slices: bool = False
     may_lack_channels: bool = False
     unread_images: tuple[Path, ...] = ()

@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Generic
 
-from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Checked, Folder, T
-from fedward_imaging.datasets.dataset import Listed, Split, load_checked
-from fedward_imaging.datasets.discovery.classified import find_classified
+from fedward_imaging.datasets.cases import Case, Checked, Folder, T
 from fedward_imaging.datasets.discovery.layouts import wanted_channels
+from fedward_imaging.datasets.job_cases import Split, cases_of_job
+from fedward_imaging.datasets.opening import CheckedDataset, PlacedCase, open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.checks import check
 from fedward_imaging.datasets.voxels.scans import Scan
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.plan import Data
-from fedward_protocol.reasons import Reason, RefusedError
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +31,17 @@ class Example(Generic[T]):
     patient: str
     classes: tuple[int | None, ...]
     kept: T
+
+
+def examples_of_job(checked: CheckedDataset[T]) -> Split[Example[T]]:
+    """Return the cases as `cases_of_job` does, each with its patient and the positions of its classes."""
+    targets = checked.dataset.selection.targets or {}
+
+    def as_example(placed: PlacedCase[Any]) -> PlacedCase[Example[T]]:
+        example = Example(placed.case, placed.patient, _positions(placed.case, targets), placed.checked.kept)
+        return replace(placed, checked=replace(placed.checked, kept=example))
+
+    return cases_of_job(CheckedDataset(checked.dataset, [as_example(each) for each in checked.cases]))
 
 
 def load_examples(
@@ -74,49 +85,17 @@ def load_checked_examples(
     is_external: bool,
     is_private: bool = False,
 ) -> Split[Example[T]]:
-    """Load as `load_examples` does; `check_wanted` is as for `dataset.load_checked`.
-
-    The job chooses the classes and the split, so a number of cases that left out other classes would show a diagnosis.
-    Such cases are therefore divided too. If the job `is_private`, so are the rows whose target is empty: a column such
-    as a tumour's grade is filled for one diagnosis only.
-    """
-
-    def check_with_cases(wanted: Folder) -> list[Checked[tuple[Case, T]]]:
-        found: list[Checked[Any]] = check_wanted(wanted)
-        return [replace(each, kept=(each.case, each.kept)) if each.is_usable else each for each in found]
-
-    def examples(prepared: Sequence[tuple[Case, T]], patients: Sequence[str]) -> list[Example[T]]:
-        pairs = zip(prepared, patients, strict=True)
-        return [Example(case, patient, _positions(case, targets), kept) for (case, kept), patient in pairs]
-
-    folder = find_classified(root, targets, data.format)
-    cases = [
-        replace(case, is_counted=case.has_other_class or (is_private and bool(case.lines))) for case in folder.cases
-    ]
-    split = load_checked(replace(folder, cases=tuple(cases)), data, seed, check_with_cases, is_external=is_external)
-    sides = {TRAINING: examples(split.training, split.patients)}
-    for side, prepared in ((VALIDATION, split.validation), (TEST, split.test)):
-        sides[side] = examples(prepared, [patient for _, patient in split.names.get(side, [])])
-    classified = {side: [each for each in own if each.case.classes] for side, own in sides.items()}
-    # A private job goes on, because this refusal would show that the only such patient is held out.
-    if not (classified[TRAINING] or is_external or is_private):
-        raise RefusedError(Reason.DATASET_EMPTY, "no training case has one of the job's classes; add labels or classes")
-    return Split(
-        training=classified[TRAINING],
-        validation=classified[VALIDATION],
-        test=classified[TEST],
-        skipped=split.skipped,
-        patients=[each.patient for each in classified[TRAINING]],
-        set_aside=split.set_aside,
-        notices=split.notices,
-        listed=[
-            Listed(each.folder, each.case, each.patient, each.split, examples([each.kept], [each.patient])[0])
-            for each in split.listed
-            if each.case.classes
-        ],
-        names={side: [(each.case.name, each.patient) for each in classified[side]] for side in split.names},
-        unclassified={side: [each for each in own if not each.case.classes] for side, own in sides.items()},
+    """Load as `load_examples` does, with a reader of one's own. It is kept for programs of earlier releases."""
+    selection = Selection(
+        data,
+        seed,
+        targets=targets,
+        channels=wanted_channels(data),
+        is_external=is_external,
+        counts_other_classes=True,
+        counts_empty_targets=is_private,
     )
+    return examples_of_job(open_dataset(root, selection).check(check_wanted))
 
 
 def _positions(case: Case, targets: Wanted) -> tuple[int | None, ...]:

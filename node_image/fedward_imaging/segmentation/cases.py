@@ -19,11 +19,12 @@ from numpy.typing import NDArray
 from fedward_autoconfig.footprint import segmentation_footprint, target_spacing
 from fedward_imaging.boxes import BLOCK_VOXELS, blocks_of
 from fedward_imaging.datasets.cases import TEST, VALIDATION, Checked
-from fedward_imaging.datasets.dataset import Listed, Scan, Split, load_checked, region_codes, undrawn_regions
-from fedward_imaging.datasets.discovery.layouts import Folder, find_cases, region_names
-from fedward_imaging.datasets.incomplete import with_incomplete_cases
-from fedward_imaging.datasets.names import wanted_channels
+from fedward_imaging.datasets.dataset import Listed, Scan, Split, region_codes, undrawn_regions
+from fedward_imaging.datasets.discovery.layouts import Folder, region_names
+from fedward_imaging.datasets.job_cases import cases_of_job
+from fedward_imaging.datasets.opening import open_dataset
 from fedward_imaging.datasets.regions import used_labels
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
@@ -63,9 +64,8 @@ def load_cases(
         _check_labels(folder, plan)
         return prepared.check(folder, threads)
 
-    splits = [
-        load_checked(find_folder(root, plan), plan.data, plan.seed, check, is_external=is_external) for root in folders
-    ]
+    selection = Selection.for_job(plan, is_external=is_external)
+    splits = [cases_of_job(open_dataset(root, selection).check(check)) for root in folders]
     prepared.warn_of_uncached()
     used = [item for split in splits for item in split.training + split.validation]
     if overlap := next((item.overlap for item in used if item.overlap), None):
@@ -81,12 +81,6 @@ def load_cases(
         listed=[cast("Listed[Item]", each) for split in splits for each in split.listed],
         set_aside=sum(split.set_aside for split in splits),
     )
-
-
-def find_folder(root: Path, plan: Plan) -> Folder:
-    """Find a folder's cases, which may lack channels if the job trains for that."""
-    folder = find_cases(root, plan.data.format)
-    return with_incomplete_cases(folder, wanted_channels(plan.data)) if plan.training.channel_dropout else folder
 
 
 def label_parts(scan: Scan, folder: Folder, plan: Plan) -> tuple[NDArray[Any], NDArray[np.uint8]]:

@@ -9,9 +9,12 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from fedward_imaging.datasets.dataset import load_folder, read_case
+from fedward_imaging.datasets.dataset import read_case
 from fedward_imaging.datasets.discovery.layouts import Case, Folder, region_names, wanted_channels
-from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, find_folder, label_parts
+from fedward_imaging.datasets.job_cases import cases_of_job
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.segmentation.cases import INSIDE, UNKNOWN, label_parts
 from fedward_imaging.segmentation.inference import segment
 from fedward_imaging.segmentation.networks import load_network
 from fedward_imaging.segmentation.validation import score_segmentation
@@ -36,9 +39,8 @@ def write_examples(plan: Plan, model: Path, data: Path, out: Path, count: int = 
         RefusedError: the data set cannot be used.
     """
     device, threads = prepare_device()
-    split = load_folder(
-        find_folder(data, plan), plan.data, plan.seed, lambda folder: lambda case, _: (folder, case), threads
-    )
+    dataset = open_dataset(data, Selection.for_job(plan))
+    split = cases_of_job(dataset.check(scan_reader(dataset.channels, lambda case, _: (dataset.folder, case), threads)))
     cases = split.validation[:count]
     network = load_network(plan, model).to(device)
     arrays: dict[str, NDArray[np.generic]] = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -13,22 +13,18 @@ from pydantic import ValidationError
 
 from fedward_imaging.datasets.annotation_files import IMPORT_REMEDY, describe_annotations
 from fedward_imaging.datasets.cases import TEST, notice_about
-from fedward_imaging.datasets.dataset import Checked, Scan, case_patients, check, divide, split_cases
+from fedward_imaging.datasets.dataset import Checked, Scan
 from fedward_imaging.datasets.discovery.account import Account, account_of
 from fedward_imaging.datasets.discovery.brats import RELEASES
-from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.discovery.layouts import BRATS_REGIONS, Case, Folder, walk, wanted_channels
 from fedward_imaging.datasets.incomplete import (
-    check_offered,
     incomplete_notices,
     lacking_channels,
-    with_incomplete_cases,
 )
-from fedward_imaging.datasets.splits.members import check_members, only_read, opt_out_notices
-from fedward_imaging.datasets.splits.notices import Notice, notices_of
-from fedward_imaging.datasets.splits.set_aside import set_aside
-from fedward_imaging.datasets.tasks import find_labelled
-from fedward_imaging.datasets.voxels.checks import with_common_dimensions
+from fedward_imaging.datasets.inspection import count_files
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey.brightness import Pattern, mean_pattern, pattern_of
 from fedward_imaging.survey.classes import (
     Members,
@@ -44,7 +40,6 @@ from fedward_imaging.survey.plausibility import implausible
 from fedward_imaging.survey.statistics import MeasuredCase, summarise
 from fedward_protocol.datasets.classes import Wanted
 from fedward_protocol.datasets.comparison import listed
-from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.inspection import Inspection, Problem
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
@@ -53,7 +48,7 @@ from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
-from fedward_protocol.tasks import BuiltInTask
+from fedward_protocol.tasks import BuiltInTask, task_of_job
 
 _QUANTILES = 200_000
 """Kept of a channel's distribution by all cases together, as far as the limits for one case allow."""
@@ -136,18 +131,22 @@ def survey(
     Raises:
         RefusedError: no cases are found, the declared split cannot be followed, or a modality is not in the data set.
     """
-    data = data or Data(dataset="surveyed")
-    layout = layout if data.format == "auto" else data.format
-    if layout == "files":
-        files, unopened = walk(root)
+    data = Selection.for_check(data, layout=layout).data
+    if data.format == "files":
+        counts = count_files(root)
         read_opt_outs(root)  # refuses a list that cannot be read, as the trainer does
-        problems = problems_of([], unopened)
-        return Survey(Inspection(cases=len(files), complete=len(files), problems=_counts(problems)), None, [], problems)
-    folder = find_folder(root, layout, targets, any_task=any_task, task=task)
-    channels = _channels(folder, data)
-    if may_lack_channels:
-        folder = with_incomplete_cases(folder, channels)
-    check_offered(folder, channels)
+        return Survey(counts, None, [], problems_of([], counts.problems.get(Problem.FOLDER_UNREADABLE, 0)))
+    selection = Selection(
+        data,
+        seed,
+        task=None if any_task and not targets else task or task_of_job(None, has_targets=bool(targets)),
+        targets=targets,
+        channels=wanted_channels(data) if "modalities" in data.model_fields_set else None,
+        may_lack_channels=may_lack_channels,
+    )
+    dataset = open_dataset(root, selection)
+    folder = dataset.folder
+    channels = _in_order_of(folder, dataset.channels)
     labels = _labels_to_learn(folder, data)
     quantiles = int(np.clip(_QUANTILES // len(folder.cases), _FEWEST_QUANTILES, _MOST_QUANTILES))
 
@@ -157,25 +156,19 @@ def survey(
             progress(len(folder.cases))
         return measurement, pattern_of(scan)
 
-    divide(root, folder.cases, data, seed)  # refuses a split that cannot be followed, before any case is read
-    enrolment = Enrolment(root, has_test=False, is_external=False)
-    checked = check_members(
-        folder, data, enrolment, lambda wanted: with_common_dimensions(check(wanted, channels, keep, threads))
-    )
-    sides = split_cases(folder, checked, data, seed)
-    patients = case_patients(folder, data, checked)
+    checked = dataset.check(scan_reader(channels, keep, threads))
     used = [
-        (each.case, patient, each.kept)
-        for each, patient, side in zip(checked, patients, sides, strict=True)
-        if side and side != TEST and each.kept is not None
+        (each.case, each.patient, each.checked.kept)
+        for each in checked.used
+        if each.split != TEST and each.checked.kept is not None
     ]
     cases = [
         MeasuredCase(case.name, patient, measurement, lacking_channels(case, channels))
         for case, patient, (measurement, _) in used
     ]
     members: Members = [(case, patient) for case, patient, _ in used]
-    notices = notices_of(folder, checked, data)
-    notices += incomplete_notices((each.case for each in checked if each.is_usable), channels)
+    notices = checked.notices()
+    notices += incomplete_notices((each.case for each in checked.read if each.is_usable), channels)
     notices += [each for each in implausible(folder, channels, labels, cases) if not _is_repeated(each, notices)]
     counted = shareable_targets(folder) if min_cases and not targets else folder.targets
     named = without_rare_findings(folder, counted, members, min_cases)
@@ -183,7 +176,7 @@ def survey(
     notices += class_notices(counted, members, min_cases)
     if any_task and not (targets or folder.has_masks or folder.declared_targets):
         notices += _unread_annotations(root)
-    if any_task and folder.has_masks and (classified := _classes_beside(root, layout)):
+    if any_task and folder.has_masks and (classified := _classes_beside(root, data.format)):
         counted, members = classes_beside_masks(classified, members, min_cases)
         folder = _with_table_of(folder, classified)
     try:
@@ -192,43 +185,22 @@ def survey(
         statistics = None
         notices.append(_beyond_limits(error, len(cases)))
     notices += _withheld_names(folder, statistics)
-    read = only_read(checked)
-    problems = problems_of(read, folder.unopened)
-    distinct = [each for each in read if each.copy_of is None]
-    inspection = Inspection(
-        cases=len(distinct),
-        labelled=sum(each.values is not None for each in distinct),
-        complete=sum(each.is_usable for each in checked),
-        problems=_counts(problems),
-    )
-    placed = [(case, side) for case, side in zip(folder.cases, sides, strict=True) if side]
-    usable = {patient for each, patient in zip(checked, patients, strict=True) if each.is_usable}
-    patient_of = {case.name: patient for case, patient in zip(folder.cases, patients, strict=True)}
-    small_groups = _small_groups([*notices, *problems], patient_of, cases, min_cases)
-    account = account_of(folder, data, placed[0][0] if placed else None)
-    brightness = mean_pattern([pattern for _, _, (_, pattern) in used])
-    notices = [*opt_out_notices(folder, data, enrolment.matches), *notices]
-    opted_out = len(enrolment.matches.excluded) if enrolment.matches.verdicts else None
+    problems = problems_of(checked.read, folder.unopened)
+    placed = [(each.case, each.split) for each in checked.used]
+    patient_of = {each.case.name: each.patient for each in checked.cases}
     return Survey(
-        inspection,
-        statistics,
-        notices,
-        problems,
-        placed,
-        len(usable),
-        small_groups,
-        account,
-        opted_out,
-        brightness,
-        len(set_aside(folder)),
+        inspection=checked.counts(),
+        statistics=statistics,
+        notices=[*dataset.opt_out_notices(), *notices],
+        problems=problems,
+        sides=placed,
+        patients=len({each.patient for each in checked.cases if each.checked.is_usable}),
+        small_groups=_small_groups([*notices, *problems], patient_of, cases, min_cases),
+        account=account_of(folder, data, placed[0][0] if placed else None),
+        opted_out=len(dataset.opt_outs.excluded) if dataset.opt_outs.verdicts else None,
+        brightness=mean_pattern([pattern for _, _, (_, pattern) in used]),
+        set_aside=len(dataset.set_aside),
     )
-
-
-def find_folder(
-    root: Path, layout: str, targets: Wanted | None, *, any_task: bool, task: BuiltInTask | None = None
-) -> Folder:
-    """Find the cases that `survey` reads."""
-    return find_any(root, layout) if any_task and not targets else find_labelled(root, targets, layout, task)
 
 
 def _is_repeated(notice: Notice, earlier: Sequence[Notice]) -> bool:
@@ -272,10 +244,7 @@ def _small_groups(
     return tuple(sorted(str(code) for code, names in affected.items() if names and is_small(names)))
 
 
-def _channels(folder: Folder, data: Data) -> tuple[str, ...]:
-    if "modalities" not in data.model_fields_set:
-        return folder.channels
-    wanted = wanted_channels(data)
+def _in_order_of(folder: Folder, wanted: Sequence[str]) -> tuple[str, ...]:
     # Colour pictures can also be read as grey.
     offered = dict.fromkeys([*folder.channels, *(channel for case in folder.cases for channel in case.images), *wanted])
     return tuple(channel for channel in offered if channel in wanted)
@@ -324,10 +293,3 @@ def problems_of(checked: Sequence[Checked[Any]], unopened: int) -> list[Notice]:
         code = Problem.FOLDER_UNREADABLE
         problems.append(Notice(code, unopened, "folders cannot be opened", _REMEDIES[code], ()))
     return problems
-
-
-def _counts(problems: Sequence[Notice]) -> dict[Problem, int]:
-    counts: Counter[Problem] = Counter()
-    for each in problems:
-        counts[Problem(each.code)] += each.count
-    return dict(sorted(counts.items()))

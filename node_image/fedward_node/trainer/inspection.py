@@ -7,9 +7,9 @@ from collections import Counter
 from dataclasses import replace
 from pathlib import Path
 
-from fedward_imaging.datasets.dataset import inspect
-from fedward_imaging.datasets.discovery.classified import find_any
-from fedward_imaging.datasets.splits.members import match_opt_outs
+from fedward_imaging.datasets.inspection import inspect
+from fedward_imaging.datasets.opening import open_dataset
+from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import (
     LONGEST_OPT_OUT_MESSAGE,
@@ -23,7 +23,6 @@ from fedward_protocol.datasets.inspection import (
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt
 from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError, read_opt_outs
-from fedward_protocol.plan import Data
 from fedward_protocol.reasons import RefusedError
 
 _OF_OPT_OUTS = (NoticeCode.OPT_OUT_UNKNOWN, NoticeCode.OPT_OUT_UNCLEAR)
@@ -76,7 +75,7 @@ def _check_opt_outs(data: Path, layout: str) -> OptOutCheck:
     if layout == "files":
         return OptOutCheck(lines=lines)
     try:
-        matches = match_opt_outs(find_any(data, layout), Data(dataset="inspected"))
+        matches = open_dataset(data, Selection.for_check(layout=layout)).opt_outs
     except RefusedError:
         return OptOutCheck(lines=lines)
     doubts = [each.doubt for each in matches.verdicts if each.doubt]

@@ -62,10 +62,7 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
 
     Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
     """
-    entries = _declared(folder.root, folder.cases, data)
-    for index in _of_test_patients(folder, data):
-        if entries[index].part is not _Part.VALIDATION:
-            entries[index] = replace(entries[index], part=_Part.TEST)
+    entries = _with_test_patients(folder, data)
     # Reading may have joined patients, whose cases have the same images.
     entries = [
         replace(entry, patient=patient, is_sound=each.problem is None)
@@ -75,6 +72,33 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
     if data.test_fraction:
         entries = _reserve_test(entries, data.test_fraction, seed)
     return [str(part.value) for part in _parts_of_usable_cases(entries, checked)]
+
+
+def declared_splits(folder: Folder, data: Data) -> list[str | None]:
+    """Return the split that a data set declares for each case, "" if it leaves one out, or None if a job draws it.
+
+    Raises:
+        RefusedError: MALFORMED if the split cannot be followed.
+    """
+    entries = _with_test_patients(folder, data)
+    validated = _patients_in(entries, _Part.VALIDATION)
+    reserved = validated | _patients_in(entries, _Part.TEST)
+
+    def part_of(entry: _Entry) -> _Part:
+        is_tested = entry.is_declared_test and entry.patient not in validated
+        stays = is_tested or entry.part is _Part.VALIDATION or entry.patient not in reserved
+        return entry.part if stays else _Part.LEFT_OUT
+
+    return [part_of(entry).value for entry in entries]
+
+
+def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
+    """Return the cases as the data set's own split places them, with the patients of its test scans held out."""
+    entries = _declared(folder.root, folder.cases, data)
+    for index in _of_test_patients(folder, data):
+        if entries[index].part is not _Part.VALIDATION:
+            entries[index] = replace(entries[index], part=_Part.TEST)
+    return entries
 
 
 def _of_test_patients(folder: Folder, data: Data) -> list[int]:

@@ -96,7 +96,9 @@ def test_a_bad_case_is_skipped_and_counted_or_stops_the_site(harm, reason, detai
     assert refused.value.reason is reason
     assert "BraTS-GLI" not in str(refused.value), "the sentence may travel to the hub"
     found = inspect(tmp_path)
-    assert (found.cases, found.complete, found.problems) == (6, 5, {Problem(reason.value): 1})
+    # A job with channel dropout can use a case that only lacks a channel.
+    problems = {} if reason is Reason.MODALITY_MISSING else {Problem(reason.value): 1}
+    assert (found.cases, found.complete, found.problems) == (6, 6 - len(problems), problems)
 
 
 def add_axis(root):
@@ -408,7 +410,7 @@ def pattern(tmp_path_factory):
     for index in range(4):
         folders.brats_case(root, index, name=f"@{index}")
     (root / "@0/@0-seg.nii.gz").write_bytes(b"no label map")
-    (root / "@1/@1-t1n.nii.gz").unlink()
+    (root / "@1/@1-t1n.nii.gz").rename(root / "@1/@1-misnamed.nii.gz")
     (root / "@2/@2-t2w.nii.gz").unlink()
     (root / "@2/@2-t2w.nii.gz").symlink_to("@2-t2w.nii.gz")
     folders.save(root / "@3/@3-seg.nii.gz", np.full((16, 16, 16), 77, np.uint8))

@@ -1,0 +1,132 @@
+"""The cases that a job uses at a site, in the splits of its cohort.
+
+The error of a case may travel to the hub, so it never names a file.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, Generic
+
+from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
+from fedward_imaging.datasets.opening import CheckedDataset
+from fedward_imaging.datasets.splits.members import checked_candidate
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Listed(Generic[T]):
+    """A case that a job uses, with its split and what was kept of it."""
+
+    folder: Folder
+    case: Case
+    patient: str
+    split: str
+    kept: T
+
+
+@dataclass(frozen=True, slots=True)
+class Split(Generic[T]):
+    """The usable cases of a site, in the order of their names.
+
+    Attributes:
+        skipped: number of unusable cases.
+        patients: the patient of each training case.
+        notices: warnings about the data set.
+        test: empty without `data.testFraction`.
+        names: for "validation" and "test", the name and the patient of each case.
+        listed: the cases of all three splits.
+        unclassified: by split, the cases that are counted, but have none of the job's classes and are in no other list.
+        set_aside: the number of cases that a person has set aside.
+    """
+
+    training: list[T]
+    validation: list[T]
+    skipped: int
+    patients: list[str] = field(default_factory=list, compare=False)
+    notices: list[Notice] = field(default_factory=list, compare=False)
+    test: list[T] = field(default_factory=list)
+    names: dict[str, list[tuple[str, str]]] = field(default_factory=dict, compare=False)
+    listed: Sequence[Listed[T]] = field(default=(), compare=False)
+    unclassified: dict[str, list[T]] = field(default_factory=dict, compare=False)
+    set_aside: int = 0
+
+
+def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
+    """Return what was kept of the cases of each split, and report the cohort to the trainer agent.
+
+    A job's cohort decides once it is fixed. A new one takes the split of `checked`. A case of which the reader kept
+    None is left out.
+
+    Raises:
+        RefusedError: no case is left to train on, or `data.unreadableCases` is stop and a case cannot be used.
+    """
+    folder = checked.dataset.folder
+    selection = checked.dataset.selection
+    notices = checked.notices()
+    _log_warnings(folder, checked.read, notices)
+    skipped = _count_skipped(checked.read, selection.data)
+    members = _members(checked)
+    if not (_in_split(members, TRAINING) or selection.is_external):
+        detail = f"{len(checked.cases)} cases found, {skipped} of them unusable, none left to train on"
+        raise RefusedError(Reason.DATASET_EMPTY, detail)
+    listed = [each for each in members if not folder.is_unclassified(each.case)]
+    unclassified = [each for each in members if folder.is_unclassified(each.case)]
+    training = _in_split(listed, TRAINING)
+    # A private job goes on, because this refusal would show that the only such patient is held out.
+    if not (training or selection.is_external or selection.counts_empty_targets):
+        raise RefusedError(Reason.DATASET_EMPTY, "no training case has one of the job's classes; add labels or classes")
+    held_out = [split for split in (VALIDATION, TEST) if _in_split(members, split)]
+    return Split(
+        training=[each.kept for each in training],
+        validation=[each.kept for each in _in_split(listed, VALIDATION)],
+        test=[each.kept for each in _in_split(listed, TEST)],
+        skipped=skipped,
+        patients=[each.patient for each in training],
+        notices=notices,
+        names={split: [(each.case.name, each.patient) for each in _in_split(listed, split)] for split in held_out},
+        listed=listed,
+        unclassified={split: [each.kept for each in _in_split(unclassified, split)] for split in SPLITS},
+        set_aside=len(checked.dataset.set_aside),
+    )
+
+
+def _members(checked: CheckedDataset[T]) -> list[Listed[T]]:
+    dataset = checked.dataset
+    candidates = [checked_candidate(each.checked, each.patient, each.split) for each in checked.cases]
+    return [
+        Listed(dataset.folder, each.case, each.patient, split, each.checked.kept)
+        for each, split in zip(checked.cases, dataset.enrolment.place(candidates), strict=True)
+        if split in SPLITS and each.checked.kept is not None
+    ]
+
+
+def _in_split(cases: Sequence[Listed[T]], split: str) -> list[Listed[T]]:
+    return [each for each in cases if each.split == split]
+
+
+def _count_skipped(read: Sequence[Checked[Any]], data: Data) -> int:
+    """Return the number of unusable cases, or refuse if the job cannot go on without them."""
+    problems = [each.problem for each in read if each.problem is not None]
+    if problems and data.unreadable_cases == "stop":
+        raise problems[0]
+    if len(problems) == len(read):
+        reason, detail = Counter((each.reason, each.detail) for each in problems).most_common(1)[0][0]
+        raise RefusedError(reason, f"none of {len(read)} cases can be used: {detail}")
+    return len(problems)
+
+
+def _log_warnings(folder: Folder, found: list[Checked[T]], notices: list[Notice]) -> None:
+    if folder.unopened:
+        _log.warning("%d folders cannot be opened and are left out", folder.unopened)
+    for each in found:
+        if each.problem is not None:
+            _log.warning("case %s cannot be used: %s", each.case.name, each.problem)
+    for notice in notices:
+        _log.warning("%s (%d): %s. %s", notice.code, notice.count, notice.message, notice.remedy)

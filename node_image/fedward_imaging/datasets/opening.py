@@ -1,0 +1,238 @@
+"""Open a data set, and apply all that its hospital has declared: patients, opt-outs, splits and cases set aside.
+
+Checks, inspections, the built-in tasks and researchers' programs all come this way, and go as far as they need:
+
+    dataset = open_dataset(root, selection)    # finds the cases, and excludes some
+    checked = dataset.check(read)              # reads the others, and splits their patients
+    cases = cases_of_job(checked)              # applies a job's cohort; see `job_cases`
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from itertools import compress
+from pathlib import Path
+from typing import Generic, TypeAlias
+
+from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T
+from fedward_imaging.datasets.discovery.classified import find_any
+from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.members import candidate_of, check_consent_in_workbooks, opt_out_notices
+from fedward_imaging.datasets.splits.notices import notices_of
+from fedward_imaging.datasets.splits.patients import case_patients, group_cases
+from fedward_imaging.datasets.splits.set_aside import set_aside
+from fedward_imaging.datasets.splits.split import declared_splits, split_cases
+from fedward_imaging.datasets.tasks import find_labelled
+from fedward_imaging.datasets.voxels.checks import check, with_common_dimensions
+from fedward_imaging.datasets.voxels.scans import Scan
+from fedward_protocol.datasets.enrolment import Enrolment
+from fedward_protocol.datasets.inspection import Inspection, Problem
+from fedward_protocol.reasons import Reason, RefusedError
+
+Reader: TypeAlias = Callable[[Folder], list[Checked[T]]]
+"""Reads and checks every case of a folder, which holds only the cases that may be read."""
+
+_NOT_READ = RefusedError(Reason.CASE_UNREADABLE, "the case is not in the job's cohort")
+
+
+class Exclusion(StrEnum):
+    """Why a case is never read. If several reasons hold, the first one is given."""
+
+    OPTED_OUT = "its patient has opted out, or may be meant by an unclear opt-out"
+    SET_ASIDE = "it is set aside"
+    NO_CLASS = "it has no class"
+    TEST_SCAN = "it is listed as a test scan whose labels are not read"
+
+
+@dataclass(frozen=True, slots=True)
+class DeclaredCase:
+    """A case with all that the hospital has declared about it.
+
+    Attributes:
+        split: "training", "validation" or "test"; "" if the data set's split leaves the case out or holds out another
+            case of its patient; None if the job draws it.
+    """
+
+    case: Case
+    patient: str
+    split: str | None
+    exclusion: Exclusion | None
+
+
+@dataclass(frozen=True, slots=True)
+class PlacedCase(Generic[T]):
+    """A case after the check.
+
+    Attributes:
+        patient: Cases with equal images have one patient, whatever the data set declares.
+        split: "training", "validation", "test", or "" if the case is not used.
+    """
+
+    checked: Checked[T]
+    patient: str
+    split: str
+
+    @property
+    def case(self) -> Case:
+        return self.checked.case
+
+
+def open_dataset(root: Path, selection: Selection) -> Dataset:
+    """Find a data set's cases and patients, and exclude those that must not be read.
+
+    Raises:
+        RefusedError: no cases are found, or the data set's description, tables or opt-outs cannot be followed.
+    """
+    layout = selection.data.format
+    if selection.task is None and not selection.targets:
+        return Dataset(find_any(root, layout), selection)
+    return Dataset(find_labelled(root, selection.targets, layout, selection.task), selection)
+
+
+def scan_reader(channels: Sequence[str], keep: Callable[[Case, Scan], T], threads: int = 1) -> Reader[T]:
+    """Return a reader that keeps what `keep` makes of each scan. Of 2D images and volumes, it takes the commoner."""
+    return lambda folder: with_common_dimensions(check(folder, channels, keep, threads))
+
+
+class Dataset:
+    """A data set whose declarations have been applied, and whose cases have not been checked yet.
+
+    Attributes:
+        folder: All that was found, also the excluded cases. Take cases from `declared` or `check` instead.
+        channels: The channels that are read.
+        enrolment: Applies the cohort of the job in which this process runs, if there is one.
+        opt_outs: The patients whom each line of the opt-outs means.
+        set_aside: The names of the cases that a person has set aside.
+    """
+
+    def __init__(self, found: Folder, selection: Selection) -> None:
+        assert found.root is not None
+        data = selection.data
+        self.selection = selection
+        self.channels = selection.channels or found.channels
+        self.folder = with_incomplete_cases(found, self.channels) if selection.may_lack_channels else found
+        self._patients = case_patients(self.folder, data)
+        self.enrolment = Enrolment(found.root, has_test=bool(data.test_fraction), is_external=selection.is_external)
+        check_consent_in_workbooks(self.folder)
+        self._is_enrolled = self.enrolment.wanted(list(map(candidate_of, self.folder.cases, self._patients)))
+        self.opt_outs = self.enrolment.matches
+        self.set_aside = set_aside(self.folder)
+
+    def declared(self) -> list[DeclaredCase]:
+        """Return every case with its declarations, and then the test scans. A job's cohort does not change these.
+
+        Raises:
+            RefusedError: MALFORMED if the data set's split cannot be followed.
+        """
+        data = self.selection.data
+        opted_out = self.opt_outs.excluded
+        splits = declared_splits(self.folder, data)
+        cases = [
+            DeclaredCase(case, patient, split, Exclusion.OPTED_OUT if patient in opted_out else self._exclusion(case))
+            for case, patient, split in zip(self.folder.cases, self._patients, splits, strict=True)
+        ]
+        known = {(case.name, case.image_files) for case in self.folder.cases}
+        scans = [case for case in self.folder.test_cases if (case.name, case.image_files) not in known]
+        for case, patient in zip(scans, group_cases(scans, data.patient_pattern), strict=True):
+            exclusion = Exclusion.OPTED_OUT if patient in opted_out else Exclusion.TEST_SCAN
+            cases.append(DeclaredCase(case, patient, TEST, exclusion))
+        return cases
+
+    def opt_out_notices(self) -> list[Notice]:
+        """Warn about the opt-outs that do not name exactly one patient."""
+        return opt_out_notices(self.folder, self.selection.data, self.opt_outs)
+
+    def check(self, read: Reader[T]) -> CheckedDataset[T]:
+        """Read the cases that may be used, and split their patients.
+
+        Raises:
+            RefusedError: before any case is read, if the data set lacks a channel, its split cannot be followed, or
+                every case is excluded.
+        """
+        data = self.selection.data
+        check_offered(self.folder, self.channels)
+        wanted = self._wanted()
+        results = iter(read(replace(self.folder, cases=tuple(compress(self.folder.cases, wanted)))))
+        # The others count as unusable, so that they keep their rank in the split and no other patient moves.
+        checked = [
+            next(results) if is_wanted else Checked(case, problem=_NOT_READ)
+            for case, is_wanted in zip(self.folder.cases, wanted, strict=True)
+        ]
+        if self.selection.is_external:
+            splits = [TEST if each.is_usable else "" for each in checked]
+        else:
+            splits = split_cases(self.folder, checked, data, self.selection.seed)
+        placed = zip(checked, case_patients(self.folder, data, checked), splits, strict=True)
+        return CheckedDataset(self, [PlacedCase(each, patient, split) for each, patient, split in placed])
+
+    def _exclusion(self, case: Case) -> Exclusion | None:
+        if case.name in self.set_aside:
+            return Exclusion.SET_ASIDE
+        is_counted_for_class = self.selection.counts_other_classes and case.has_other_class
+        is_counted_for_row = self.selection.counts_empty_targets and bool(case.lines)
+        if self.folder.is_unclassified(case) and not (is_counted_for_class or is_counted_for_row):
+            return Exclusion.NO_CLASS
+        return None
+
+    def _wanted(self) -> list[bool]:
+        """Return for each case whether it is read."""
+        exclusions = [each.exclusion for each in self.declared()[: len(self.folder.cases)]]
+        of_enrolled = set(compress(exclusions, self._is_enrolled))
+        if None not in of_enrolled:
+            raise RefusedError(Reason.DATASET_EMPTY, self._why_empty(of_enrolled))
+        return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
+
+    def _why_empty(self, exclusions: set[Exclusion | None]) -> str:
+        if Exclusion.SET_ASIDE in exclusions:
+            return 'all cases are set aside; shorten "setAside" in dataset.json'
+        if Exclusion.NO_CLASS in exclusions:
+            return "no case of the job has a class; restore the labels, or add some"
+        if unclear := next((each for each in self.opt_outs.objections() if each.held), None):
+            return f"no case can be used because of {unclear.message}"
+        return (
+            f"none of {len(self.folder.cases)} cases can be used: their patients have opted out, or they were added "
+            "or renamed after the job began; restore the data, or start a new job"
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedDataset(Generic[T]):
+    """A data set that has been read and split, as a new job would split it.
+
+    Attributes:
+        cases: One for each case of the folder. An excluded case counts as unusable.
+    """
+
+    dataset: Dataset
+    cases: Sequence[PlacedCase[T]]
+
+    @property
+    def read(self) -> list[Checked[T]]:
+        """The results of the cases that were not excluded."""
+        return [each.checked for each in self.cases if each.checked.problem is not _NOT_READ]
+
+    @property
+    def used(self) -> list[PlacedCase[T]]:
+        """The cases that are in a split."""
+        return [each for each in self.cases if each.split]
+
+    def notices(self) -> list[Notice]:
+        """Return the warnings about the files, the patients and the split."""
+        return notices_of(self.dataset.folder, [each.checked for each in self.cases], self.dataset.selection.data)
+
+    def counts(self) -> Inspection:
+        """Count the cases that were read, without copies, and their problems."""
+        distinct = [each for each in self.read if each.copy_of is None]
+        problems = Counter(Problem(each.problem.reason.value) for each in distinct if each.problem is not None)
+        problems[Problem.FOLDER_UNREADABLE] = self.dataset.folder.unopened
+        return Inspection(
+            cases=len(distinct),
+            labelled=sum(each.values is not None for each in distinct),
+            complete=sum(each.is_usable for each in distinct),
+            # Sorted, because the order in which they were found is the order of the cases' names.
+            problems={problem: count for problem, count in sorted(problems.items()) if count},
+        )

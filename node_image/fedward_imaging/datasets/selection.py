@@ -1,0 +1,70 @@
+"""What a job or a check chooses about a data set. What the hospital declares is in the data set's own files."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from fedward_imaging.datasets.names import wanted_channels
+from fedward_protocol.datasets.classes import Wanted
+from fedward_protocol.plan import Data, Plan
+from fedward_protocol.tasks import BuiltInTask
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """The choices with which a data set is opened.
+
+    Attributes:
+        data: A job's section. It gives the format, the pattern of patients and the sizes of the splits.
+        seed: The seed of the split.
+        task: The task whose labels are read. Without one, the targets decide, or else the content of the folder.
+        targets: The columns to predict, each with its classes as far as they are listed.
+        channels: The channels to read, or None for all that the data set has.
+        may_lack_channels: A case with masks is usable although it lacks a channel.
+        is_external: Every usable case is a test case.
+        counts_other_classes: A case whose class the job does not list is in the cohort and in the numbers of cases.
+            The job chooses the classes and the split, so a number without such cases would show a diagnosis.
+        counts_empty_targets: The same holds for a row whose target is empty. A private job needs this, because a
+            column such as a tumour's grade is filled for one diagnosis only.
+    """
+
+    data: Data = field(default_factory=lambda: Data(dataset="checked"))
+    seed: int = 0
+    task: BuiltInTask | None = None
+    targets: Wanted | None = None
+    channels: tuple[str, ...] | None = None
+    may_lack_channels: bool = False
+    is_external: bool = False
+    counts_other_classes: bool = False
+    counts_empty_targets: bool = False
+
+    @classmethod
+    def for_job(cls, plan: Plan, *, is_external: bool = False) -> Selection:
+        """Return the choices of a job at a site.
+
+        Raises:
+            RefusedError: MODALITY_MISSING if the plan names a channel twice.
+        """
+        is_private = plan.training.differential_privacy is not None or plan.evaluation.noise is not None
+        return cls(
+            data=plan.data,
+            seed=plan.seed,
+            task=plan.model.built_in_task,
+            targets=plan.data.wanted_classes,
+            channels=wanted_channels(plan.data),
+            may_lack_channels=bool(plan.training.channel_dropout),
+            is_external=is_external,
+            counts_other_classes=True,
+            counts_empty_targets=is_private,
+        )
+
+    @classmethod
+    def for_check(cls, data: Data | None = None, *, layout: str = "auto", targets: Wanted | None = None) -> Selection:
+        """Return the choices without a job: all channels, and every case that some job could use.
+
+        The `layout` stands for `data.format` if that is auto.
+        """
+        data = data or cls().data
+        if data.format == "auto":
+            data = data.model_copy(update={"format": layout})
+        return cls(data, targets=targets, may_lack_channels=True)
