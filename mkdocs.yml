@@ -82,6 +82,7 @@ nav:
       - Classification: reference/classifier.md
       - The check of labels: reference/label-check.md
       - Released data: reference/released-data.md
+      - What statistics reveal: reference/membership.md
       - Noise, budgets and secure aggregation: reference/privacy-methods.md
       - Opt-outs and cohorts: reference/cohorts.md
       - Audit log: reference/audit-log.md

@@ -13,10 +13,10 @@ from fedward.models import Arrays, Model, arrays_of, load_into
 from fedward.weights import read_weights, without_wrapper
 from fedward_protocol import plan as plans
 from fedward_protocol.classifier import HEAD_TENSORS, SOLVER
-from fedward_protocol.profiles import PROFILES
+from fedward_protocol.profiles import PROFILES, SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tasks import built_in_task
-from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY
+from fedward_protocol.tensors import LARGEST_COMPONENT_VOTES, LEAST_MAJORITY, has_covariance
 
 OUTPUT_TENSORS = "output_tensors"
 """A model's attribute with the tensors that depend on its outputs, and for each whether only its rows do.
@@ -79,6 +79,8 @@ def describe_left_out(names: Sequence[str]) -> str:
 def _take_profiles(own: Arrays, found: Arrays, *, is_trained: bool) -> Arrays:
     """Remove the profiles from both, and return those to load. A job that trains describes its own patients anew."""
     profiles = {name: own.pop(name) for name in PROFILES if name in own}
+    if has_covariance(found):  # every site of this job would receive it
+        del found[SCAN_PROFILE]
     for name in PROFILES:
         earlier = found.pop(name, None)
         if not is_trained and earlier is not None and name in profiles and earlier.shape == profiles[name].shape:

@@ -80,6 +80,8 @@ class Capability(Enum):
     CHANNEL_DROPOUT = Requirement((0, 5), Provider.BOTH, "channels that may be missing", "training.channelDropout")
     INITIAL_OUTPUTS = Requirement((0, 5), Provider.BOTH, "outputs that are kept by name", "training.initialOutputs")
 
+    COARSE_PROFILE = Requirement((0, 6), Provider.BOTH, "a coarse scan profile", "training.coarseProfile", bool)
+
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:
         """Return whether a spec, as camelCase JSON, uses the `field` of this capability."""
         row = self.value

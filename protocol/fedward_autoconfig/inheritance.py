@@ -83,6 +83,8 @@ def inherit(
         inherit_field(draft, "training.amp", None if plan.training.amp else False)
     if draft.only_evaluates and draft.can_use(Capability.PREDICTION_CHECKS):
         inherit_field(draft, "training.predictionChecks", plan.training.prediction_checks)
+    if draft.only_evaluates and draft.can_use(Capability.COARSE_PROFILE):
+        inherit_field(draft, "training.coarseProfile", plan.training.coarse_profile)
     if draft.can_use(Capability.FIT_WINDOWS):
         inherit_field(draft, "training.fitWindows", plan.training.fit_windows)
     return Inheritance(draft.spec, tuple(draft.choices), frozenset(draft.kept))

@@ -14,6 +14,6 @@ def choose_prediction_checks(draft: Draft) -> None:
     is_fixed = draft.only_evaluates or draft.get("model.trainable") is not None
     if is_protected or is_fixed or draft.get("aggregation.algorithm") in _RULES_WITHOUT_A_MEAN:
         return
-    if draft.can_use(Capability.PREDICTION_CHECKS):
+    if draft.can_use(Capability.COARSE_PROFILE):  # a site of version 0.5 would send a covariance
         reason = "the model carries statistics of the sites' scans, so that predict can point out doubtful results"
         draft.choose("training.predictionChecks", True, reason)

@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_protocol.plan import Plan
-from fedward_protocol.profiles import PROFILES
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, PROFILES
 
 POOR_DICE = 0.7
 """A result with a lower Dice is a failure that the confidence should find."""
+
+COVARIANCE_WARNING = (
+    "this model has the scan profile of version 0.5, with which anyone who has a scan can tell whether it was used for "
+    "training; pass on only the copy that `fedward models strip MODEL --out COPY` writes"
+)
 
 
 def conflicts(plan: Plan) -> Iterator[str]:
@@ -33,7 +38,10 @@ def why_uncalibrated(plan: Plan) -> str:
         return "a job with differential privacy releases no profile of its scans"
     if not plan.training.prediction_checks:
         return "the model was trained without training.predictionChecks"
+    if not plan.training.coarse_profile:
+        return "the model was trained without training.coarseProfile, which needs version 0.6 at the hub and all sites"
     return (
-        "the model has no usable profile of them; that takes two rounds, enough validation patients at a site, "
-        "the pretrained encoder, and updates that are averaged without noise or gaps"
+        f"the model has no usable profile of them; that takes a site with {FEWEST_PROFILED_PATIENTS} training "
+        "patients, two rounds, enough validation patients, the pretrained encoder, and updates that are averaged "
+        "without noise or gaps"
     )

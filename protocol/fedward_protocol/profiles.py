@@ -4,3 +4,10 @@ SCAN_PROFILE = "scan_profile"
 VALIDATION_PROFILE = "validation_profile"
 PROFILES = (SCAN_PROFILE, VALIDATION_PROFILE)
 """The tensors of `training.predictionChecks`, which describe the training scans and the validation cases."""
+
+SCAN_PROFILE_LENGTH = 468
+"""A coarse profile has so many values."""
+COVARIANCE_PROFILE_LENGTH = 27_264
+"""The tensor of version 0.5 has so many, because it holds a covariance."""
+FEWEST_PROFILED_PATIENTS = 15
+"""A site with fewer training patients sends no scan profile: even their rounded mean would show who is among them."""

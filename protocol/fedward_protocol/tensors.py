@@ -27,7 +27,7 @@ from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from fedward_protocol.files import FileDigest, refusing_when_full, replacing
 from fedward_protocol.plan import Encoding
-from fedward_protocol.profiles import PROFILES
+from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, PROFILES, SCAN_PROFILE, SCAN_PROFILE_LENGTH
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -174,6 +174,11 @@ class Layout:
         """The layouts that a whole update of this model may have."""
         return tuple(lay_out(self, each) for lay_out in (Layout.encoded, _with_named_encoding) for each in _DTYPES)
 
+    @property
+    def has_room_for_covariance(self) -> bool:
+        """Whether the model has the scan profile of version 0.5."""
+        return SCAN_PROFILE in self.offsets and self.spec(SCAN_PROFILE).size == COVARIANCE_PROFILE_LENGTH
+
     def spec(self, name: str) -> TensorSpec:
         """Return the tensor of that name; KeyError when there is none."""
         return self._by_name[name]
@@ -289,6 +294,11 @@ def read_tensors(path: Path) -> dict[str, Values]:
         RefusedError: MALFORMED.
     """
     return {name: values.copy() for name, values in TensorFile(path).tensors().items()}
+
+
+def has_covariance(tensors: Mapping[str, NDArray[np.floating]]) -> bool:
+    """Return whether a model has the covariance of version 0.5, which shows whose scans trained it."""
+    return SCAN_PROFILE in tensors and bool(tensors[SCAN_PROFILE][SCAN_PROFILE_LENGTH:].any())
 
 
 def encode_update(path: Path, source: BlockSource, model: Layout, encoding: Encoding) -> FileDigest:

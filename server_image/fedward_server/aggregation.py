@@ -29,6 +29,7 @@ from fedward_protocol.plan import (
     NormClippedMean,
     TrimmedMean,
 )
+from fedward_protocol.profiles import SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import STATISTICS, BlockSource, Layout, TensorFile, Values, blocks, writing
 from fedward_server.events import UpdateArrived
@@ -305,6 +306,8 @@ def aggregate(
                     block[:] = before.read(name, start, stop)
                 if not name.endswith(STATISTICS):
                     step = optimize(rule, state, step)
+                elif name == SCAN_PROFILE and model.layout.has_room_for_covariance:
+                    step = -model.read(name, start, stop)  # erases what sites of version 0.5 have sent
                 for block, moment in zip(state, moment_writers, strict=True):
                     moment.write(block)
                 writer.write(model.read(name, start, stop) + step)

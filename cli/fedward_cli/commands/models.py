@@ -1,4 +1,4 @@
-"""The commands for the models that a hospital has received: `models`, `models get`, `models resend`."""
+"""The commands for the models that a hospital has received: `models`, with `get`, `resend` and `strip`."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ def register(app: typer.Typer) -> None:
     group.callback(invoke_without_command=True)(models)
     group.command()(get)
     group.command()(resend)
+    group.command()(strip)
     app.add_typer(group, name="models")
 
 
@@ -98,3 +99,23 @@ def resend(
 
     job, plan = find_completed(name, namespace)
     typer.echo(dump_all([delivery_job(job, plan, site)]), nl=False)
+
+
+def strip(
+    model: Annotated[
+        Path, typer.Argument(metavar="MODEL", help="A run, a bundle, a site's copy, or a .safetensors file.")
+    ],
+    out: Annotated[Path, typer.Option(metavar="COPY", help="A new folder, or a new file if MODEL is one.")],
+) -> None:
+    """Copy a model without the statistics that show whose scans trained it.
+
+    These are the covariance in models of version 0.5, and the gradients of a classifier's solver.
+    The copy predicts the same. Of a run, only the bundle is copied.
+    """
+    from fedward_cli.models.stripped_copy import write_stripped_copy
+
+    if removed := write_stripped_copy(model, out):
+        typer.echo(printable(f"wrote {out} without {' and '.join(removed)}; {model} is unchanged, so keep it private"))
+    else:
+        typer.echo(printable(f"wrote {out}; the copied weights had no covariance and no gradients to remove"))
+    typer.echo("Weights that were trained without differential privacy can still reveal who took part.")

@@ -13,6 +13,7 @@ from fedward_cli.folders.bundle_metadata import notice
 from fedward_cli.folders.label_values import read_label_values
 from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.folders.run import Folder
+from fedward_cli.folders.stripping import carries_covariance, strip_weights
 from fedward_imaging.classification.head import SOLVER
 from fedward_imaging.doubts.encoder_file import copy_encoder
 from fedward_imaging.training.description import DESCRIPTION, describe
@@ -29,7 +30,7 @@ WEIGHTS = "models/model.safetensors"
 def write_monai_bundle(folder: Folder, plan: Plan) -> None:
     """Write the bundle of a segmentation, or return a job's own one with its weights."""
     write_files(folder.bundle, bundle_files(plan, read_label_values(folder.out)))
-    _link(folder.model, _cleared_weights(folder))
+    _add_weights(folder.model, _cleared_weights(folder))
     _add_scan_encoder(folder, plan)
 
 
@@ -39,7 +40,7 @@ def write_classifier_bundle(folder: Folder, plan: Plan, thresholds: Mapping[str,
     write_files(folder.bundle, {DESCRIPTION: json.dumps(description, indent=2) + "\n", **notice(plan)})
     weights = _cleared_weights(folder)
     if not architecture_of(plan.model).is_frozen:
-        _link(folder.model, weights)
+        _add_weights(folder.model, weights)
         _add_scan_encoder(folder, plan)
         return
     head = {name: values for name, values in read_tensors(folder.model).items() if not name.startswith(SOLVER)}
@@ -78,7 +79,10 @@ def _cleared_weights(folder: Folder) -> Path:
     return path
 
 
-def _link(source: Path, target: Path) -> None:
+def _add_weights(source: Path, target: Path) -> None:
+    if carries_covariance(source):
+        strip_weights(source, target)
+        return
     try:
         os.link(source, target)
     except OSError:

@@ -59,10 +59,10 @@ def write_folder(store: KeptFiles, receipt: Receipt, out: Path, weights: Path | 
                 raise InputError(f"{name} is damaged in the site's store: it has another SHA-256; {remedy}")
     if CASES in receipt.files:
         _quote_formulas(out / CASES)
-        receipt = _with_written(receipt, out / CASES)
+        receipt = with_written(receipt, out / CASES)
     if LOCAL in receipt.files:
         _merge_local(out)
-        receipt = _with_written(receipt, out / SITE_MODEL)
+        receipt = with_written(receipt, out / SITE_MODEL)
     receipt.write(out)
     return receipt
 
@@ -110,7 +110,8 @@ def _matches(path: Path, expected: KeptFile) -> bool:
     return path.is_file() and digest_file(path).digest.hex() == expected.sha256
 
 
-def _with_written(receipt: Receipt, path: Path) -> Receipt:
+def with_written(receipt: Receipt, path: Path) -> Receipt:
+    """Return a receipt that also lists a file of the folder, as it is now."""
     found = digest_file(path)
     file = KeptFile(sha256=found.digest.hex(), nbytes=found.nbytes, round=receipt.model.round)
     return receipt.with_file(path.name, file)

@@ -32,6 +32,9 @@ from fedward_protocol.tensors import Layout
 _NOT_IN_PLANS = ("tracking", "backoffLimit", "resources", "podTemplate", "image", "suspend", "ttlSecondsAfterFinished")
 """These may change between the attempts of a run."""
 _DEFAULT_MEMORY_MIB = 8192
+_NO_PROFILES = Obstacle(
+    Capability.COARSE_PROFILE, "a site's policy allows no profiles", "remove the setting", is_certain=False
+)
 _NO_MOBILENET_WEIGHTS = Obstacle(
     Capability.MOBILENET, "its pretrained weights are not available", "name a folder with them in FEDWARD_PRETRAINED"
 )
@@ -77,12 +80,15 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     initial = _slice_network_in(job.weights) if job.earlier is None else None
     if initial == MOBILENET_UNET and limited.spec.model.network is None:
         limited = _with_network(limited, initial)
+    refuses_profiles = any(job.policies[site].spec.privacy.allow_profiles is False for site in found.statistics)
+    obstacles = [_NO_PROFILES] if refuses_profiles else []
     complete = partial(
         configured,
         limited,
         found.statistics,
         starts_from_resnet=initial == RESNET_UNET,
         earlier=job.earlier,
+        obstacles=obstacles,
     )
     try:
         is_full = bool(cards) and not has_effort and _can_plan_full(complete, say)
@@ -91,7 +97,7 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
         if out and (missing := _missing_weights(job.job, explicit, say)):
             is_mobilenet = _is_mobilenet(explicit)
             if is_mobilenet:  # the ResNet's weights may still be there
-                explicit, choices = complete(obstacles=[_NO_MOBILENET_WEIGHTS])
+                explicit, choices = complete(obstacles=[*obstacles, _NO_MOBILENET_WEIGHTS])
             may_download = not isinstance(missing, UnreachableError)
             cause = missing.detail
             if not is_mobilenet or _missing_weights(job.job, explicit, say, may_download=may_download):

@@ -71,6 +71,7 @@ _SAFER_IF_UNSET = (
     "model.bundle",
     "model.initial",
     "model.script",
+    "training.coarseProfile",
     "training.largestComponent",
     "training.penalties",
     "training.predictionChecks",

@@ -70,7 +70,7 @@ def for_patients(subject: Subject, account: Account) -> list[Row]:
 def _recipients(account: Account) -> Iterator[str]:
     sent = ["what the model learns from your patients (updates)"] if account.sends_updates else []
     if account.sends_updates and sends_profiles(account.plan):
-        sent.append("averages of your scans that stay in the model")
+        sent.append("statistics of your scans that can hint at who took part and stay in the model")
     if account.sends_scores:
         groups = f", also by {' and '.join(account.allowance.subgroups)}" if account.sends_subgroups else ""
         sent.append(f"how well the model does on your patients (scores{groups})")

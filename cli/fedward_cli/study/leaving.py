@@ -9,9 +9,10 @@ from fedward_cli.privacy.account import Account
 from fedward_cli.privacy.wording import summed_sites
 from fedward_node.gateway.disclosure import PROGRESS_PER_SECOND
 from fedward_node.gateway.quota import most_updates, most_validations, planned_validations
-from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, SparseVector
+from fedward_protocol.plan import Exclude, Filter, GaussianNoise, NormClip, Percentile, Plan, SparseVector
 from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy.score_noise import noisy_metrics
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS
 
 _EXPORTS = {"casesPerSecond": "cases per second", "gpuUtilisation": "the GPU's load"}
 _SHARED = {
@@ -49,7 +50,7 @@ def what_leaves(account: Account) -> Iterator[Leaving]:
         vote = ", with a vote on post-processing" if plan.training.largest_component else ""
         what = f"What the model has learnt here (the update){vote}"
         if sends_profiles(plan):
-            what += "; statistics of your training and validation scans, which stay in the model"
+            what += f"; statistics of your scans, which stay in the model: {_profiles(plan)}"
         yield Leaving(what, how_often, _protection_of_updates(account), ("digest",), rounds)
         error = ", mean training error" if account.sends_training_error else ""
         facts = ("samples", "steps", "loss")
@@ -188,3 +189,11 @@ def _up_to(planned: int, most: int) -> str:
 
 def _times(count: int) -> str:
     return "once" if count == 1 else f"{count} times"
+
+
+def _profiles(plan: Plan) -> str:
+    if plan.training.penalties:  # a linear head is fitted with them
+        return "exact means and variances of their features, which can show who took part"
+    if plan.training.coarse_profile:
+        return f"rounded means of {FEWEST_PROFILED_PATIENTS} or more patients, which can still hint at who took part"
+    return "the model's mean confidence and, while your site has version 0.5, a covariance that shows who took part"

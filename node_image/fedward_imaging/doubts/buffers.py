@@ -9,13 +9,14 @@ import torch
 from fedward_imaging.doubts import limits, profile
 from fedward_imaging.doubts.pooling import Floats
 from fedward_protocol.plan import Plan
-from fedward_protocol.profiles import PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
+from fedward_protocol.profiles import COVARIANCE_PROFILE_LENGTH, PROFILES, SCAN_PROFILE, VALIDATION_PROFILE
 
 
 def add_profiles(network: torch.nn.Module, plan: Plan, regions: int = 0) -> None:
     """Give a new network empty profiles, if its job has them."""
     if plan.training.prediction_checks:
-        network.register_buffer(SCAN_PROFILE, torch.zeros(profile.LENGTH))
+        length = profile.LENGTH if plan.training.coarse_profile else COVARIANCE_PROFILE_LENGTH
+        network.register_buffer(SCAN_PROFILE, torch.zeros(length))
         network.register_buffer(VALIDATION_PROFILE, torch.from_numpy(limits.first_rows(regions)))
 
 

@@ -35,8 +35,12 @@ _log = logging.getLogger(__name__)
 
 def describable(cases: Sequence[Listed[T]], split: str, min_cases: int) -> list[T]:
     """Return the cases of a split that a profile describes; none if they are of too few patients."""
+    return [each.kept for each in _described(cases, split, min_cases)]
+
+
+def _described(cases: Sequence[Listed[T]], split: str, min_cases: int) -> Sequence[Listed[T]]:
     chosen = evenly([each for each in cases if each.split == split], _MOST_CASES)
-    return [each.kept for each in chosen] if may_describe(len({each.patient for each in chosen}), min_cases) else []
+    return chosen if may_describe(len({each.patient for each in chosen}), min_cases) else []
 
 
 class Calibration(Generic[T]):
@@ -53,10 +57,11 @@ class Calibration(Generic[T]):
         self, plan: Plan, cases: Sequence[Listed[T]], slices_of: Callable[[T], torch.Tensor], min_cases: int
     ) -> None:
         self._slices_of = slices_of
-        self._cases = {split: describable(cases, split, min_cases) for split in (TRAINING, VALIDATION)}
+        self._cases = {split: _described(cases, split, min_cases) for split in (TRAINING, VALIDATION)}
         self._features: dict[str, list[Floats]] = {split: [] for split in self._cases}
         self._is_on = sends_profiles(plan)
-        self._describe = _load_encoder() if self._is_on and any(self._cases.values()) else None
+        has_scan_profile = self._is_on and plan.training.coarse_profile
+        self._describe = _load_encoder() if has_scan_profile and any(self._cases.values()) else None
 
     def contribute(self, network: torch.nn.Module, task: fedward.Task, region_rows: ArrayLike | None = None) -> None:
         """Replace the received profiles by the site's own. Without `region_rows`, those that were received stay."""
@@ -68,7 +73,8 @@ class Calibration(Generic[T]):
             return
         profiles = read_profiles(network)
         received = Profile.read(profiles[SCAN_PROFILE])
-        profiles[SCAN_PROFILE][:] = site_profile(np.stack(training)) if training else 0
+        patients = [case.patient for case in self._cases[TRAINING]]
+        profiles[SCAN_PROFILE][:] = site_profile(np.stack(training), patients) if training else 0
         rows = profiles[VALIDATION_PROFILE]
         rows[0] = distance_row(received.distances(np.stack(validation))) if received and validation else 0
         if region_rows is not None:
@@ -81,7 +87,7 @@ class Calibration(Generic[T]):
         for case in self._cases[split][len(features) :]:
             if self._describe is None or task.stopped:
                 break
-            features.append(self._describe(self._slices_of(case)))
+            features.append(self._describe(self._slices_of(case.kept)))
             task.progress(1.0)
         return features
 

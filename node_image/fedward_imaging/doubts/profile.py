@@ -1,40 +1,61 @@
-"""The profile of the training scans: mean and covariance of their features (Lee et al., 2018, arXiv:1807.03888)."""
+"""The profile of the training scans: the rounded means of their features, and one variance for all features.
+
+Anything finer shows whose scans were used. So do the exact means, to someone who has other scans of the same kind.
+`python -m bench membership` measures that.
+"""
 
 from __future__ import annotations
 
+import math
+from collections import Counter
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedward_imaging.doubts.pooling import Floats, read_row, row_length, write_row
+from fedward_imaging.doubts.pooling import Floats, read_row, write_row
+from fedward_protocol.profiles import FEWEST_PROFILED_PATIENTS, SCAN_PROFILE, SCAN_PROFILE_LENGTH
+from fedward_protocol.tensors import has_covariance
 
 FEATURES = 232
 """The channels of the last three stages of the encoder in `features`."""
-LENGTH = row_length(FEATURES + FEATURES * (FEATURES + 1) // 2)
-"""The length of the tensor `SCAN_PROFILE`."""
+LENGTH = SCAN_PROFILE_LENGTH
 
-_FEWEST_FOR_CORRELATIONS = 50
-"""A site with fewer scans submits only variances. Its correlations would nearly disclose each scan's features."""
+_STEP = 3
+"""Means are rounded to multiples of about so many standard deviations, so that one patient changes few of them."""
 _SHRINKAGE = 0.6
-"""The correlations are reduced by this share, because most studies have fewer scans than features."""
+"""The correlations in a model of version 0.5 are reduced by this share."""
 _LEAST_VARIANCE = 1e-5
 """It is added, so that a constant feature is not divided by its rounding errors."""
 
 
-def site_profile(features: Floats) -> NDArray[np.float32]:
-    """Return what a site submits of its features (scans, `FEATURES`). Unlike covariances, products can be averaged."""
-    mean = features.mean(axis=0)
-    if len(features) >= _FEWEST_FOR_CORRELATIONS:
-        products = features.T @ features / len(features)
-    else:
-        products = np.outer(mean, mean) + np.diag(features.var(axis=0))
-    return write_row(np.append(mean, products[np.triu_indices(FEATURES)]))
+def site_profile(features: Floats, patients: Sequence[str] | None = None) -> NDArray[np.float32]:
+    """Return what a site submits of its features (scans, `FEATURES`); zeros if they are of too few patients.
+
+    Each patient counts once, so that none stands out by having many scans. Without `patients`, each scan is one.
+    """
+    owners = [str(number) for number in range(len(features))] if patients is None else patients
+    scans = Counter(owners)
+    if len(scans) < FEWEST_PROFILED_PATIENTS:
+        return np.zeros(LENGTH, np.float32)
+    weights = [1 / scans[owner] for owner in owners]
+    mean = np.average(features, axis=0, weights=weights)
+    return _coarse_row(mean, float(np.average(np.square(features - mean).mean(axis=1), weights=weights)))
+
+
+def coarsened(tensor: Floats) -> NDArray[np.float32]:
+    """Return a profile of version 0.5 as a coarse one, followed by zeros so that it keeps its length."""
+    result = np.zeros(len(tensor), np.float32)
+    if moments := _read_covariance(tensor):
+        mean, covariance = moments
+        result[:LENGTH] = _coarse_row(mean, float(np.diag(covariance).mean()))
+    return result
 
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The mean of the features, and the inverse of their covariance."""
+    """The mean of the features, and the inverse of their covariance, which is diagonal since version 0.6."""
 
     mean: Floats
     precision: Floats
@@ -42,13 +63,22 @@ class Profile:
     @classmethod
     def read(cls, tensor: Floats | None) -> Profile | None:
         """Return the profile in a model's tensor, if it has a usable one."""
-        means = None if tensor is None else read_row(tensor)
+        if tensor is None:
+            return None
+        if has_covariance({SCAN_PROFILE: tensor}):
+            moments = _read_covariance(tensor)
+            return cls._of_covariance(*moments) if moments else None
+        means = read_row(tensor[:LENGTH])
         if means is None:
             return None
-        mean = means[:FEATURES]
-        products = np.zeros((FEATURES, FEATURES))
-        products[np.triu_indices(FEATURES)] = means[FEATURES:]
-        covariance = products + np.triu(products, 1).T - np.outer(mean, mean)
+        mean, squares = np.split(means, 2)
+        variances = squares - np.square(mean)
+        if variances.mean() < _LEAST_VARIANCE / 2:  # the checksums miss a filter that drops many equal values
+            return None
+        return cls(mean, np.diag(1 / (variances.clip(min=0) + _LEAST_VARIANCE)))
+
+    @classmethod
+    def _of_covariance(cls, mean: Floats, covariance: Floats) -> Profile:
         shrunk = (1 - _SHRINKAGE) * covariance + _SHRINKAGE * np.diag(np.diag(covariance))
         variances, directions = np.linalg.eigh(shrunk)
         return cls(mean, directions / (variances.clip(min=0) + _LEAST_VARIANCE) @ directions.T)
@@ -57,3 +87,22 @@ class Profile:
         """Return the squared Mahalanobis distance of each row of features, divided by their number."""
         centred = features - self.mean
         return np.asarray((centred @ self.precision * centred).mean(axis=1))
+
+
+def _coarse_row(mean: Floats, variance: float) -> NDArray[np.float32]:
+    """Round the variance to a power of the root of 2, and the means. Unlike variances, mean squares can be averaged."""
+    variance = 2 ** (round(2 * math.log2(max(variance, _LEAST_VARIANCE))) / 2)
+    step = _STEP * math.sqrt(variance)
+    rounded = step * np.round(mean / step).astype(int)  # a float would keep the sign of a mean that becomes 0
+    return write_row(np.append(rounded, np.square(rounded) + variance))
+
+
+def _read_covariance(tensor: Floats) -> tuple[Floats, Floats] | None:
+    """Return the mean and the covariance in a profile of version 0.5, if it is intact."""
+    means = read_row(tensor)
+    if means is None:
+        return None
+    mean = means[:FEATURES]
+    products = np.zeros((FEATURES, FEATURES))
+    products[np.triu_indices(FEATURES)] = means[FEATURES:]
+    return mean, products + np.triu(products, 1).T - np.outer(mean, mean)

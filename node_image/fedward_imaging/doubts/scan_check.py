@@ -13,9 +13,14 @@ from fedward_imaging.doubts.limits import Limits
 from fedward_imaging.doubts.pooling import Floats
 from fedward_imaging.doubts.profile import Profile
 from fedward_protocol.plan import Plan
-from fedward_protocol.prediction_checks import why_uncalibrated
+from fedward_protocol.prediction_checks import COVARIANCE_WARNING, why_uncalibrated
 from fedward_protocol.profiles import SCAN_PROFILE, VALIDATION_PROFILE
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import has_covariance
+
+_LIMIT_OF_COPIES = 4.0
+"""For a profile that `fedward models strip` has made coarse. The training scans' mean distance from it is about 1.7."""
+_UNCALIBRATED = "not calibrated: the limit for scans of another kind, because the model's covariance was removed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,15 +43,22 @@ class ScanCheck:
     @classmethod
     def of_profiles(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
         """Return the check of a network. It takes a scan as `ScanFeatures` does."""
+        check = cls._of_scan_profile(profiles, plan, weights)
+        return cls(check.ratio, (*check.gaps, f"warning: {COVARIANCE_WARNING}")) if has_covariance(profiles) else check
+
+    @classmethod
+    def _of_scan_profile(cls, profiles: Mapping[str, Floats], plan: Plan, weights: Path) -> ScanCheck:
+        is_copy = not (plan.training.coarse_profile or has_covariance(profiles))
         profile = Profile.read(profiles.get(SCAN_PROFILE))
-        limit = Limits.read(profiles.get(VALIDATION_PROFILE)).distance
+        limit = _LIMIT_OF_COPIES if is_copy else Limits.read(profiles.get(VALIDATION_PROFILE)).distance
         if profile is None or limit is None:
             return cls.impossible(why_uncalibrated(plan))
         try:
             describe = ScanFeatures(find_encoder(weights))
         except RefusedError as refused:
             return cls.impossible(refused.detail)
-        return cls(lambda slices: float(profile.distances(describe(slices)[None])[0]) / limit)
+        gaps = (_UNCALIBRATED,) if is_copy else ()
+        return cls(lambda slices: float(profile.distances(describe(slices)[None])[0]) / limit, gaps)
 
     def notes(self, scan: Any) -> list[str]:
         """Return a note if a scan is unlike the training scans."""

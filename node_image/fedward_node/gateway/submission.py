@@ -41,8 +41,9 @@ from fedward_node.sending import file_chunks, send_update, submitter
 from fedward_protocol.encodings.updates import largest_update_nbytes
 from fedward_protocol.files import digest_file, write_file
 from fedward_protocol.job_token import JobToken
-from fedward_protocol.plan import Encoding, Filter, Plan
+from fedward_protocol.plan import Encoding, Exclude, Filter, Plan
 from fedward_protocol.privacy import shared_noise
+from fedward_protocol.profiles import SCAN_PROFILE
 from fedward_protocol.reasons import Reason, RefusedError
 from fedward_protocol.tensors import (
     BlockSource,
@@ -72,6 +73,7 @@ class _Submission:
         loss: the patients' (ε, δ) that the trainer reports.
         context: the trainer's call, from which the update's chunks are read.
         channel: to the aggregator.
+        withheld: the filters that the gateway adds itself, before those of job and policy.
     """
 
     token: JobToken
@@ -80,10 +82,11 @@ class _Submission:
     loss: tuple[float, float]
     context: SubmitContext
     channel: grpc.aio.Channel
+    withheld: tuple[Filter, ...]
 
     @property
     def filters(self) -> tuple[Filter, ...]:
-        return Allowance.of_token(self.token, self.plan).filters
+        return (*self.withheld, *Allowance.of_token(self.token, self.plan).filters)
 
     @property
     def encoding(self) -> Encoding:
@@ -159,12 +162,19 @@ class Submissions:
             model = pb.ModelRef(round=max(header.round, 1) - 1, digest=header.model_digest)
             await self._noisy.add(header.report, cases, token, plan, model, validated)
 
-        submission = _Submission(token, plan, header, loss, context, channel)
+        withheld = await self._withheld(header, plan, channel)
+        submission = _Submission(token, plan, header, loss, context, channel, withheld)
         if plan.aggregation.is_secure:
             return await self._submit_masked(submission)
         if submission.filters:
             return await self._submit_filtered(submission)
         return await self._submit_unchanged(submission)
+
+    async def _withheld(self, header: pb.UpdateHeader, plan: Plan, channel: grpc.aio.Channel) -> tuple[Filter, ...]:
+        """Return the filter that keeps the covariance of version 0.5 at the site, whichever release the trainer has."""
+        if plan.training.prediction_checks and (await self._layout(header, plan, channel)).has_room_for_covariance:
+            return (Exclude(name="exclude", tensors=(SCAN_PROFILE,)),)
+        return ()
 
     def _apply_quota(self, token: JobToken, plan: Plan, header: pb.UpdateHeader) -> None:
         """Refuse an update beyond the plan's rounds, and remove the scores of a validation beyond the plan's."""

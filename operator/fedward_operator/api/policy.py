@@ -105,6 +105,13 @@ class Privacy(Resource):
         "part. Cases are counted where a training program does not name its patients",
     )
     evaluation: EvaluationLimits | None = Field(None, description="Limits on what an evaluation releases")
+    # No default: the API server would add it to stored policies, which an operator that is not upgraded yet refuses.
+    allow_profiles: bool | None = Field(
+        None,
+        exclude_if=lambda value: value is None,
+        description="If false, jobs with training.predictionChecks are rejected, whose updates and models carry "
+        "profiles of the scans; true if left out",
+    )
 
     @property
     def limits_only_single_jobs(self) -> bool:
@@ -122,6 +129,7 @@ class DatasetPrivacy(Resource):
     shared_noise: SharedNoise | None = Field(None, description="As in spec.privacy")
     min_cases: int | None = Field(None, ge=0, description="As in spec.privacy")
     evaluation: EvaluationLimits | None = Field(None, description="As in spec.privacy")
+    allow_profiles: bool | None = Field(None, exclude_if=lambda value: value is None, description="As in spec.privacy")
 
 
 def _check_day(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities
+from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.scores import exact_scores_warning
 from fedward_autoconfig.targets import names_show_positive
@@ -13,6 +13,7 @@ from fedward_autoconfig.tasks import rules_of
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import Plan
+from fedward_protocol.prediction_checks import sends_profiles
 
 CONDITION = "SettingsChecked"
 
@@ -34,6 +35,11 @@ def cautions(
         capabilities: those with which the plan was made.
     """
     warnings = contradictions(plan, earlier, capabilities) if earlier else []
+    if sends_profiles(plan) and capabilities.rules_out(Capability.COARSE_PROFILE):
+        warnings.append(
+            "a site of version 0.5 can send a scan profile that shows the hub whose scans it has used; "
+            "upgrade that site, or remove training.predictionChecks"
+        )
     if "auto" not in given.get("model", {}):
         return warnings
     if task := plan.model.built_in_task:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fedward_autoconfig.capabilities import Capabilities, Capability
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.plan import Plan, Training
 from fedward_protocol.plan.scaling import default_normalization, implied_normalization
@@ -15,12 +16,22 @@ def direction_for(metric: str, spec: FederatedJobSpec) -> Direction:
 
 
 def training_of(spec: FederatedJobSpec) -> Training:
-    """Return the job's training, with the scaling of CT channels that a plan does not imply, such as CTA."""
+    """Return the job's training, with its kind of scan profile, and the scaling of CT channels such as CTA."""
+    # Older sites refuse a plan that has the field, even if it is false.
+    training = spec.training.model_copy(update={"coarse_profile": _has_coarse_profile(spec) or None})
     default = default_normalization(spec.data.modalities)
     is_implied = default == implied_normalization(spec.data.modalities)
-    if spec.built_in_task is None or spec.training.normalization or is_implied:
-        return spec.training
-    return spec.training.model_copy(update={"normalization": default})
+    if spec.built_in_task is None or training.normalization or is_implied:
+        return training
+    return training.model_copy(update={"normalization": default})
+
+
+def with_possible_profile(spec: FederatedJobSpec, capabilities: Capabilities) -> FederatedJobSpec:
+    """Turn the default of `training.coarseProfile` off if a site or the job's own image may be too old for it."""
+    is_default = spec.training.prediction_checks and spec.training.coarse_profile is None
+    if not is_default or Capability.COARSE_PROFILE in capabilities:
+        return spec
+    return spec.model_copy(update={"training": spec.training.model_copy(update={"coarse_profile": False})})
 
 
 def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
@@ -31,7 +42,15 @@ def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
     training = plan.training
     if spec.training.normalization is None and begun.training.normalization is None:
         training = training.model_copy(update={"normalization": None})
+    if spec.training.coarse_profile is None and begun.training.coarse_profile is None:
+        training = training.model_copy(update={"coarse_profile": None})
     return plan.model_copy(update={"evaluation": evaluation, "training": training})
+
+
+def _has_coarse_profile(spec: FederatedJobSpec) -> bool:
+    if spec.training.coarse_profile is not None:
+        return spec.training.coarse_profile
+    return bool(spec.built_in_task and spec.training.prediction_checks and spec.rounds.count)
 
 
 def _has_direction(spec: FederatedJobSpec) -> bool:

@@ -16,7 +16,7 @@ from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
 from fedward_operator.hub import evaluation_rules, task_rules
-from fedward_operator.hub.defaults import direction_for, training_of
+from fedward_operator.hub.defaults import direction_for, training_of, with_possible_profile
 from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
@@ -119,6 +119,7 @@ def configured(
     check_external_sites(job.spec, earlier.training_sites if earlier else ())
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
+    job = job.model_copy(update={"spec": with_possible_profile(job.spec, capabilities)})
     job, inherited = _inheriting(job, earlier, statistics, capabilities)
     _check_capabilities(job.spec, capabilities)
     auto = job.spec.model.auto

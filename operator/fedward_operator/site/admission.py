@@ -23,6 +23,7 @@ from fedward_operator.site.views import SiteJobView
 from fedward_protocol.datasets.small_groups import is_small_group
 from fedward_protocol.job_token import Approval, EvaluationLimits
 from fedward_protocol.plan import MOST_METRICS, Plan
+from fedward_protocol.prediction_checks import sends_profiles
 from fedward_protocol.privacy import score_noise, shared_noise
 
 
@@ -123,6 +124,9 @@ def violates_privacy(plan: Plan, privacy: Privacy, site: str = "") -> Iterator[R
         yield Rejected(reasons.SCORE_NOISE_REQUIRED, text)
     if plan.is_external(site):
         return  # the other rules are about training, and the gateway lets no update of this site leave
+    if privacy.allow_profiles is False and sends_profiles(plan):
+        text = "the site sends no profiles of its scans; set training.predictionChecks to false in the job"
+        yield Rejected(reasons.PROFILES_NOT_ALLOWED, text)
     if plan.evaluation.train_alone and not limits.train_alone:
         yield Rejected(
             reasons.TRAINING_ALONE_NOT_ALLOWED, "the site does not allow evaluation.trainAlone; remove it from the job"

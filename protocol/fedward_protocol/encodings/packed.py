@@ -68,7 +68,7 @@ def precision_of(encoding: Encoding, name: str = "") -> Precision:
     """Return the precision in which an encoding stores a tensor."""
     if encoding in ("bf16", "int8") and name.endswith(STATISTICS):  # rounding could make a variance negative
         return Precision.FP32
-    if name in PROFILES:  # a covariance is a small difference of their values
+    if name in PROFILES:  # a variance is a small difference of their values
         return Precision.FP32
     return _PRECISIONS.get(encoding, Precision.FP32)
 

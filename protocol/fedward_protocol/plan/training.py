@@ -334,6 +334,17 @@ class Training(Frozen):
         ]
         | None
     ) = Field(None, exclude_if=is_unset)
+    coarse_profile: (
+        Annotated[
+            bool,
+            Field(
+                description="Whether predictionChecks describes the training scans, by rounded means and one "
+                "variance; true if left out and all sites have 0.6. Without it, such sites send no scan profile",
+            ),
+            AppliesTo(SEGMENTATION, CLASSIFICATION),
+        ]
+        | None
+    ) = Field(None, exclude_if=is_unset)
     penalties: (
         Annotated[
             tuple[Annotated[float, Field(gt=0, le=1000)], ...],

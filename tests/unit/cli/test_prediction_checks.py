@@ -55,7 +55,7 @@ def lesion_plan(**sections):
     return a_plan(
         model={"network": {"name": "UNet", "args": {"channels": [8, 8], "strides": [2], "num_res_units": 1}}},
         data={"dataset": "lesions", "modalities": ["image"], "regions": {"lesion": ["lesion"]}},
-        training=training,
+        training=training | {"coarseProfile": True},
         **sections,
     )
 
@@ -140,7 +140,7 @@ def test_a_fine_tuned_classifier_points_out_a_scan_of_another_kind(tmp_path):
 
     published(MOBILENET_V3)
     write_pictures(tmp_path / "data", 0, 24, shapes=["round"])
-    plan = classifier_plan(args={"trained_blocks": 1}, localSteps=1, predictionChecks=True)
+    plan = classifier_plan(args={"trained_blocks": 1}, localSteps=1, predictionChecks=True, coarseProfile=True)
     agent.run(plan, tmp_path / "data", agent.create_model(plan, tmp_path), tmp_path / "s", [{}, {}])
     predictor = Predictor(plan, tmp_path / "s/2.safetensors", {})
 
@@ -154,6 +154,7 @@ def test_a_fine_tuned_classifier_points_out_a_scan_of_another_kind(tmp_path):
     [
         ({}, True),
         ({"versions": ["0.4.0"]}, False),
+        ({"versions": ["0.5.0", "0.6.0"]}, False),
         ({"training": {"predictionChecks": False}}, False),
         ({"training": PRIVATE}, False),
         ({"evaluation": {"noise": {"epsilon": 1}}}, False),

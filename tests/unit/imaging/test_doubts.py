@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from scipy.spatial.distance import mahalanobis
+from scipy.stats import mannwhitneyu
 
 from fedward_imaging.doubts.limits import Limits, confidence_row, first_rows, presence_row
 from fedward_imaging.doubts.profile import FEATURES, LENGTH, Profile, site_profile
@@ -14,19 +14,44 @@ def features(count, seed=0):
 
 
 def test_averaged_profiles_give_the_distance_from_the_pooled_scans_even_if_a_site_abstains():
-    north, south, new = features(60), features(90, seed=1), features(1, seed=2)
+    deviation = 1 / 32  # with it, these means need no rounding
+    north = np.tile([[deviation], [-deviation]], (30, FEATURES))
+    south = np.tile([[4 * deviation], [2 * deviation]], (45, FEATURES))
     averaged = np.average([site_profile(north), site_profile(south), np.zeros(LENGTH)], 0, [60, 90, 500])
-    pooled = np.vstack([north, south])
-    covariance = np.cov(pooled.T, bias=True)
-    shrunk = 0.4 * covariance + np.diag(0.6 * np.diag(covariance) + 1e-5)
+    pooled, new = np.vstack([north, south]), features(1, seed=2)
 
-    expected = mahalanobis(new[0], pooled.mean(axis=0), np.linalg.inv(shrunk)) ** 2 / FEATURES
+    expected = np.mean((new - pooled.mean(axis=0)) ** 2 / (pooled.var(axis=0) + 1e-5))
     assert Profile.read(averaged).distances(new) == pytest.approx([expected], rel=1e-4)
 
 
-def test_a_small_site_reveals_no_correlations():
-    own = features(49)
-    assert site_profile(own) == pytest.approx(site_profile(np.sort(own, axis=0)), abs=1e-9)
+@pytest.mark.parametrize("scans", [15, 60, 400])
+def test_no_site_reveals_correlations(scans):
+    own = features(scans)
+    assert site_profile(own).tobytes() == site_profile(np.sort(own, axis=0)).tobytes()
+
+
+@pytest.mark.parametrize(("patients", "leaves"), [(3, False), (14, False), (15, True)])
+def test_a_small_site_sends_no_scan_profile_however_many_scans_it_has(patients, leaves):
+    assert site_profile(features(100), [str(number % patients) for number in range(100)]).any() == leaves
+
+
+def test_a_patient_with_many_scans_counts_once():
+    own, repeated = features(20), [*range(20), *[0] * 200]
+    assert np.array_equal(site_profile(own[repeated], list(map(str, repeated))), site_profile(own))
+
+
+def test_someone_who_knows_the_population_learns_far_less_from_a_profile_than_from_exact_means():
+    random = np.random.default_rng(0)
+    centre = random.normal(0, 0.06, FEATURES)
+    deviations = 0.1 / np.arange(1, FEATURES + 1) ** 0.7  # as in real scans, few directions have most of the variance
+
+    def auc(release):
+        used, unused = random.normal(centre, deviations, (2, 24, FEATURES))
+        direction = (release(used) - centre) / deviations**2
+        return mannwhitneyu(used @ direction, unused @ direction).statistic / 24**2
+
+    assert np.mean([auc(lambda used: used.mean(axis=0)) for _ in range(20)]) > 0.95
+    assert np.mean([auc(lambda used: Profile.read(site_profile(used)).mean) for _ in range(20)]) < 0.6
 
 
 @pytest.mark.parametrize(
@@ -37,7 +62,12 @@ def test_a_small_site_reveals_no_correlations():
         (lambda row: row * np.nan, False),
         (lambda row: row + np.random.default_rng(0).normal(0, 1e-5, len(row)), False),
         (lambda row: row * (np.abs(row) > np.quantile(np.abs(row), 0.9)), False),
-        (lambda row: np.median([row, *(site_profile(features(count, 1)) for count in (55, 400))], axis=0), False),
+        (
+            lambda row: np.median(
+                [row, *(site_profile(features(55, seed) * np.linspace(-1, 2, FEATURES)) for seed in (2, 3))], axis=0
+            ),
+            False,
+        ),
     ],
     ids=["clipped", "empty", "damaged", "noise", "sparse", "median"],
 )

@@ -719,6 +719,11 @@ spec:
                     type: boolean
                     description: 'Whether updates and model carry statistics of the sites'' scans, with which `fedward predict`
                       points out doubtful results and scans of another kind. Task: segmentation and classification'
+                  coarseProfile:
+                    type: boolean
+                    description: 'Whether predictionChecks describes the training scans, by rounded means and one variance;
+                      true if left out and all sites have 0.6. Without it, such sites send no scan profile. Task: segmentation
+                      and classification'
                   penalties:
                     type: array
                     description: 'L2 penalties of a classifier''s linear head, strongest first; each gets an equal share of
@@ -1608,38 +1613,39 @@ spec:
             && (has(self.spec.training.fitWindows) == has(oldSelf.spec.training.fitWindows) && (!has(self.spec.training.fitWindows)
             || self.spec.training.fitWindows == oldSelf.spec.training.fitWindows)) && (has(self.spec.training.predictionChecks)
             == has(oldSelf.spec.training.predictionChecks) && (!has(self.spec.training.predictionChecks) || self.spec.training.predictionChecks
-            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties)
-            && (!has(self.spec.training.penalties) || self.spec.training.penalties == oldSelf.spec.training.penalties))))
-            && (has(self.spec.rounds) == has(oldSelf.spec.rounds) && (!has(self.spec.rounds) || (has(self.spec.rounds.count)
-            == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count) || self.spec.rounds.count == oldSelf.spec.rounds.count))
-            && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience) && (!has(self.spec.rounds.patience) ||
-            self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum) == has(oldSelf.spec.rounds.quorum)
-            && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum)) && (has(self.spec.rounds.minSites)
-            == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) || self.spec.rounds.minSites == oldSelf.spec.rounds.minSites))
-            && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline) ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline
-            == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto) && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline
-            == "30m" : oldSelf.spec.rounds.deadline == "30m")) && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace)
-            && (!has(self.spec.rounds.grace) || self.spec.rounds.grace == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation)
-            == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation) || self.spec.aggregation == oldSelf.spec.aggregation
-            : !has(self.spec.model.auto) && (has(self.spec.aggregation) ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure)
-            && !has(self.spec.aggregation.serverLearningRate) && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2)
-            && !has(self.spec.aggregation.tau) && !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine)
-            && !has(self.spec.aggregation.keep) && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim)
-            : oldSelf.spec.aggregation.algorithm == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate)
-            && !has(oldSelf.spec.aggregation.beta1) && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau)
-            && !has(oldSelf.spec.aggregation.serverMomentum) && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep)
-            && !has(oldSelf.spec.aggregation.maxNorm) && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy)
-            == has(oldSelf.spec.privacy) && (!has(self.spec.privacy) || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation)
-            == has(oldSelf.spec.evaluation) && (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every)
-            ? !has(self.spec.evaluation.every) || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto)
-            && (has(self.spec.evaluation.every) ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) &&
-            (has(self.spec.evaluation.metric) == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) ||
-            self.spec.evaluation.metric == oldSelf.spec.evaluation.metric : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric)
-            ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric == "")) && (has(self.spec.evaluation.direction)
-            == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction) || self.spec.evaluation.direction
-            == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction) ? self.spec.evaluation.direction
-            == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics) ==
-            has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
+            == oldSelf.spec.training.predictionChecks)) && (has(self.spec.training.coarseProfile) == has(oldSelf.spec.training.coarseProfile)
+            && (!has(self.spec.training.coarseProfile) || self.spec.training.coarseProfile == oldSelf.spec.training.coarseProfile))
+            && (has(self.spec.training.penalties) == has(oldSelf.spec.training.penalties) && (!has(self.spec.training.penalties)
+            || self.spec.training.penalties == oldSelf.spec.training.penalties)))) && (has(self.spec.rounds) == has(oldSelf.spec.rounds)
+            && (!has(self.spec.rounds) || (has(self.spec.rounds.count) == has(oldSelf.spec.rounds.count) && (!has(self.spec.rounds.count)
+            || self.spec.rounds.count == oldSelf.spec.rounds.count)) && (has(self.spec.rounds.patience) == has(oldSelf.spec.rounds.patience)
+            && (!has(self.spec.rounds.patience) || self.spec.rounds.patience == oldSelf.spec.rounds.patience)) && (has(self.spec.rounds.quorum)
+            == has(oldSelf.spec.rounds.quorum) && (!has(self.spec.rounds.quorum) || self.spec.rounds.quorum == oldSelf.spec.rounds.quorum))
+            && (has(self.spec.rounds.minSites) == has(oldSelf.spec.rounds.minSites) && (!has(self.spec.rounds.minSites) ||
+            self.spec.rounds.minSites == oldSelf.spec.rounds.minSites)) && (has(self.spec.rounds.deadline) == has(oldSelf.spec.rounds.deadline)
+            ? !has(self.spec.rounds.deadline) || self.spec.rounds.deadline == oldSelf.spec.rounds.deadline : !has(self.spec.model.auto)
+            && (has(self.spec.rounds.deadline) ? self.spec.rounds.deadline == "30m" : oldSelf.spec.rounds.deadline == "30m"))
+            && (has(self.spec.rounds.grace) == has(oldSelf.spec.rounds.grace) && (!has(self.spec.rounds.grace) || self.spec.rounds.grace
+            == oldSelf.spec.rounds.grace)))) && (has(self.spec.aggregation) == has(oldSelf.spec.aggregation) ? !has(self.spec.aggregation)
+            || self.spec.aggregation == oldSelf.spec.aggregation : !has(self.spec.model.auto) && (has(self.spec.aggregation)
+            ? self.spec.aggregation.algorithm == "FedAvg" && !has(self.spec.aggregation.secure) && !has(self.spec.aggregation.serverLearningRate)
+            && !has(self.spec.aggregation.beta1) && !has(self.spec.aggregation.beta2) && !has(self.spec.aggregation.tau) &&
+            !has(self.spec.aggregation.serverMomentum) && !has(self.spec.aggregation.byzantine) && !has(self.spec.aggregation.keep)
+            && !has(self.spec.aggregation.maxNorm) && !has(self.spec.aggregation.trim) : oldSelf.spec.aggregation.algorithm
+            == "FedAvg" && !has(oldSelf.spec.aggregation.secure) && !has(oldSelf.spec.aggregation.serverLearningRate) && !has(oldSelf.spec.aggregation.beta1)
+            && !has(oldSelf.spec.aggregation.beta2) && !has(oldSelf.spec.aggregation.tau) && !has(oldSelf.spec.aggregation.serverMomentum)
+            && !has(oldSelf.spec.aggregation.byzantine) && !has(oldSelf.spec.aggregation.keep) && !has(oldSelf.spec.aggregation.maxNorm)
+            && !has(oldSelf.spec.aggregation.trim))) && (has(self.spec.privacy) == has(oldSelf.spec.privacy) && (!has(self.spec.privacy)
+            || self.spec.privacy == oldSelf.spec.privacy)) && (has(self.spec.evaluation) == has(oldSelf.spec.evaluation) &&
+            (!has(self.spec.evaluation) || (has(self.spec.evaluation.every) == has(oldSelf.spec.evaluation.every) ? !has(self.spec.evaluation.every)
+            || self.spec.evaluation.every == oldSelf.spec.evaluation.every : !has(self.spec.model.auto) && (has(self.spec.evaluation.every)
+            ? self.spec.evaluation.every == 1 : oldSelf.spec.evaluation.every == 1)) && (has(self.spec.evaluation.metric)
+            == has(oldSelf.spec.evaluation.metric) ? !has(self.spec.evaluation.metric) || self.spec.evaluation.metric == oldSelf.spec.evaluation.metric
+            : !has(self.spec.model.auto) && (has(self.spec.evaluation.metric) ? self.spec.evaluation.metric == "" : oldSelf.spec.evaluation.metric
+            == "")) && (has(self.spec.evaluation.direction) == has(oldSelf.spec.evaluation.direction) ? !has(self.spec.evaluation.direction)
+            || self.spec.evaluation.direction == oldSelf.spec.evaluation.direction : !has(self.spec.model.auto) && (has(self.spec.evaluation.direction)
+            ? self.spec.evaluation.direction == "maximize" : oldSelf.spec.evaluation.direction == "maximize")) && (has(self.spec.evaluation.maxMetrics)
+            == has(oldSelf.spec.evaluation.maxMetrics) && (!has(self.spec.evaluation.maxMetrics) || self.spec.evaluation.maxMetrics
             == oldSelf.spec.evaluation.maxMetrics)) && (has(self.spec.evaluation.externalSites) == has(oldSelf.spec.evaluation.externalSites)
             && (!has(self.spec.evaluation.externalSites) || self.spec.evaluation.externalSites == oldSelf.spec.evaluation.externalSites))
             && (has(self.spec.evaluation.trainAlone) == has(oldSelf.spec.evaluation.trainAlone) && (!has(self.spec.evaluation.trainAlone)

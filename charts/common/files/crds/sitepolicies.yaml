@@ -351,6 +351,9 @@ spec:
                                 type: string
                                 minLength: 1
                                 maxLength: 64
+                        allowProfiles:
+                          type: boolean
+                          description: As in spec.privacy
                     samePatientsAs:
                       type: string
                       description: Another dataset with some of the same patients. Their privacy losses, also earlier ones,
@@ -822,6 +825,10 @@ spec:
                           type: string
                           minLength: 1
                           maxLength: 64
+                  allowProfiles:
+                    type: boolean
+                    description: If false, jobs with training.predictionChecks are rejected, whose updates and models carry
+                      profiles of the scans; true if left out
                   floor:
                     type: array
                     description: 'Deprecated: use requiredFilters'

@@ -1,0 +1,64 @@
+"""The copy that `fedward models strip` writes. The original stays as it is."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.bundles import WEIGHTS
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.site_copy import read_folder, with_written
+from fedward_cli.folders.stripping import strip_weights
+from fedward_protocol.kept_models import LOCAL, PLAN, RECEIPT, Receipt
+from fedward_protocol.reasons import RefusedError
+
+
+def write_stripped_copy(source: Path, out: Path) -> list[str]:
+    """Copy a file of weights, a site's copy, a bundle or the bundle of a run, and return what was removed.
+
+    Raises:
+        InputError: the source is none of these, or `out` exists or lies in the bundle.
+    """
+    if out.exists():
+        raise InputError(f"--out {out}: exists already; name a new path")
+    bundle = source if (source / WEIGHTS).is_file() else Folder(source).bundle
+    if source.is_file():
+        write = strip_weights
+    elif (source / RECEIPT).is_file():
+        write = _strip_site_copy
+    elif not (bundle / WEIGHTS).is_file():
+        raise InputError(f"{source}: is no model; name a run, a bundle, a site's copy or a .safetensors file")
+    elif out.resolve().is_relative_to(bundle.resolve()):
+        raise InputError(f"--out {out}: lies in the bundle that is copied; name a path outside it")
+    else:
+        source, write = bundle, _strip_bundle
+    out.parent.mkdir(parents=True, exist_ok=True)
+    # An interrupted command must not leave a copy that still has the original weights.
+    with tempfile.TemporaryDirectory(dir=out.parent) as scratch:
+        draft = Path(scratch, "copy")
+        try:
+            removed = write(source, draft)
+        except RefusedError as refused:
+            raise InputError(f"{source}: the weights cannot be copied ({refused})") from refused
+        draft.rename(out)
+    return removed
+
+
+def _strip_bundle(source: Path, target: Path) -> list[str]:
+    shutil.copytree(source, target)  # its model.pt has only the network's own tensors
+    return strip_weights(source / WEIGHTS, target / WEIGHTS)
+
+
+def _strip_site_copy(source: Path, target: Path) -> list[str]:
+    """Copy only what prediction needs: the other files name cases, or show scans."""
+    _, weights, _ = read_folder(source)
+    receipt = Receipt.model_validate_json((source / RECEIPT).read_bytes())
+    kept = {name: file for name, file in receipt.files.items() if name in (PLAN, LOCAL)}
+    target.mkdir()
+    for name in kept:
+        shutil.copyfile(source / name, target / name)
+    removed = strip_weights(weights, target / weights.name)
+    with_written(receipt.model_copy(update={"files": kept}), target / weights.name).write(target)
+    return removed
