@@ -96,7 +96,7 @@ def test_a_program_and_its_saved_job_train_the_same_model(tmp_path: Path) -> Non
     again = run(job, *sites, "--out", tmp_path / "again")
 
     assert (ran.returncode, saved.returncode, again.returncode) == (0, 0, 0), ran.stderr + saved.stderr + again.stderr
-    assert "round 2/2" in ran.stdout
+    assert "Training, round " in ran.stdout
     assert "the mean over the sites" in ran.stdout
     assert (out / "program" / "toy_program.py").read_text() == PROGRAM.read_text()
     assert str(tmp_path) not in job.read_text()
@@ -196,7 +196,7 @@ def test_a_failure_of_a_program_is_reported_without_patient_data(tmp_path: Path)
     why = "KeyError in failing.py, line 8; the site's log has the details"
     assert ran.returncode == 1
     assert ran.stdout.count("Traceback") + ran.stdout.count("KeyError: 'patient 17'") == 1
-    assert f"site north: {why}" in ran.stderr
+    assert f"north, south: {why}" in ran.stderr
     result = json.loads((tmp_path / "out" / "result.json").read_text())
     assert (result["failure"]["reason"], result["problems"][0]["detail"]) == ("QuorumLost", why)
 

@@ -13,6 +13,7 @@ from tests.e2e import lesion_pictures
 from tests.process.in_process import fedward
 from tests.process.stored_files import undocumented_in_run
 from tests.process.test_signed_study import files_naming
+from tests.unit.cli.test_findings import assert_same_findings
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs.job_file import load_job
@@ -49,9 +50,18 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     north, south = read_result(out).sites
     assert (north.label_check.reason, south.label_check.reason) == ("NoCommonFault", "MasksMirrored")
     assert terminal.count(south.label_check.detail) == 2, "while the job runs, and in its summary"
-    for text in (terminal, (out / "report.html").read_text(), (out / "model-card.md").read_text()):
-        assert "south: The labels look wrong" in text
-        assert "1 at north" in text
+    findings = assert_same_findings(terminal, out)
+    assert [(each.code, each.sites) for each in findings[:2]] == [
+        ("MasksMirrored", ("south",)),
+        ("LabelsContradicted", ("north",)),
+    ]
+    by_code = {each.code: each for each in findings}
+    assert "MasksMisplaced" not in by_code, "it is the same fault"
+    assert "1 at north" in by_code["CasesSetAside"].message
+    assert by_code["PatientsUndeclared"].sites == ("north", "south")
+    assert not re.search(r"\d patients", terminal + (out / "model-card.md").read_text())
+    assert "see case100 in" in terminal
+    assert "case100" not in (out / "result.json").read_text()
     assert "case100" not in (out / "report.html").read_text()
 
     rows = list(csv.DictReader((out / "run/trainers/north/cases.csv").read_text("utf-8-sig").splitlines()))
@@ -61,6 +71,10 @@ def test_the_researcher_learns_of_a_mirrored_site_and_a_hospital_of_its_one_wron
     page = (out / "run/trainers/north/labels.html").read_text()
     assert re.findall(r"<h2>\d+\. (\w+)", page) == [row["case"] for row in rows[:24]]
     assert max(Image.open(io.BytesIO(base64.b64decode(re.search('base64,([^"]+)', page)[1]))).size) == 512
+    assert "ResultOutdated" not in fedward("run", tmp_path / "job.yaml", "--out", out)
+    shutil.copy2(sites["north"] / "labelsTr/case104.png", sites["north"] / "labelsTr/case100.png")
+    first, *_ = assert_same_findings(fedward("run", tmp_path / "job.yaml", "--out", out), out)
+    assert (first.code, first.sites, first.message[:6]) == ("ResultOutdated", ("north",), "1 file")
     check_retention(Folder(out), next(row["case"] for row in rows if row["split"] == "validation"))
 
 

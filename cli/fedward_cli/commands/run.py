@@ -97,7 +97,7 @@ def run(
     job = request.job_to_run(out)
     for note in notes(job):
         warn(f"note: {note}")
-    view = progress_view(stderr=output is not Format.TEXT)
+    view = progress_view(stderr=output is not Format.TEXT, has_summary=output is Format.TEXT)
     page = MetricsPage()
     with ExitStack() as stack:
         folder = stack.enter_context(run_folder(job, out, view.say))
@@ -141,6 +141,8 @@ def plan(
         targets=targets or (),
     )
     job = configure_job(request.job(), warn)
+    for line in job.site_data.inventory if job.site_data else ():
+        warn(line)
     if output is not Format.TEXT:
         show(output, of_plan(job))
         return
@@ -163,10 +165,13 @@ def _summarise(result: Result, folder: Path, output: Format) -> int:
     """Print how a run ended, and return the exit code."""
     from fedward_cli.terminal import summary
 
+    if output is Format.TEXT:
+        for line in summary.scores(result, folder):
+            typer.echo(printable(line))
     for line in summary.problems(result, folder):
         warn(line)
     if output is Format.TEXT:
-        for line in summary.achievements(result, folder):
+        for line in summary.next_steps(result, folder):
             typer.echo(printable(line))
     else:
         show(output, {"folder": str(folder), **result.model_dump(mode="json", by_alias=True)})

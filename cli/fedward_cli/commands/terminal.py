@@ -32,11 +32,14 @@ def _wrap(line: str, width: int) -> str:
     return wrapped.replace("\0", " ")
 
 
-def progress_view(*, stderr: bool = False) -> View:
-    """Return a live table on a terminal, and plain lines elsewhere."""
+def progress_view(*, stderr: bool = False, has_summary: bool = False) -> View:
+    """Return a live table on a terminal, and plain lines elsewhere. Little of it stays if a summary follows."""
     from rich.console import Console
 
-    from fedward_cli.terminal.view import Lines, LiveTable
+    from fedward_cli.terminal.view import FewLines, Lines, LiveTable
 
     console = Console(stderr=stderr)
-    return LiveTable(console) if console.is_terminal else Lines(lambda line: typer.echo(line, err=stderr))
+    if console.is_terminal:
+        return LiveTable(console, is_transient=has_summary)
+    lines = FewLines if has_summary else Lines
+    return lines(lambda line: typer.echo(line, err=stderr))

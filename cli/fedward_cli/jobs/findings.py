@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from fedward_autoconfig.channels import are_shared
@@ -28,6 +28,19 @@ class Finding:
         return f"{listed(warning.sites)}: {warning.code}: {warning.message}{cases}{remedy}"
 
 
+def in_brief(findings: Sequence[Finding]) -> Iterator[str]:
+    """Yield one line for each kind of warning at all sites. A remedy waits for the summary, unless it has a hint."""
+    groups: dict[tuple[str, str, str], list[Finding]] = {}
+    for each in findings:
+        groups.setdefault((each.warning.code, each.warning.statement or each.warning.message, each.hint), []).append(
+            each
+        )
+    for (code, statement, hint), group in groups.items():
+        sites = tuple(dict.fromkeys(site for each in group for site in each.warning.sites))
+        warning = DataWarning(code=code, sites=sites, message=statement, remedy=group[0].warning.remedy if hint else "")
+        yield str(Finding(warning, tuple(case for each in group for case in each.cases), hint))
+
+
 @dataclass(slots=True)
 class SiteData:
     """The result of a survey; `statistics` lacks the sites without usable data, and only `usable` has test cases."""
@@ -36,6 +49,8 @@ class SiteData:
     findings: list[Finding] = field(default_factory=list)
     usable: dict[str, tuple[int, int]] = field(default_factory=dict)
     """The numbers of cases and of patients."""
+    inventory: list[str] = field(default_factory=list)
+    """A line for each site on how its files were understood."""
 
     def targets(self) -> list[str]:
         """Return those of all sites. A column that lists findings has become a target for each."""

@@ -13,7 +13,7 @@ from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import cores
 from fedward_cli.records import DataWarning
 from fedward_operator.api.job import FederatedJobSpec
-from fedward_protocol.datasets.comparison import compare_sites
+from fedward_protocol.datasets.comparison import compare_sites, listed
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.datasets.opt_out_matching import Doubt, match_lines
@@ -43,8 +43,8 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
     targets = spec.data.wanted_classes
     found = SiteData()
     brightness = {}
+    say(f"checking the data of {listed(job.data_folders())}")
     for site, folder in job.data_folders().items():
-        say(f"checking the data of {site}")
         # As on a cluster: the statistics shape the plan, which goes to the hub and to every site.
         min_cases = max(job.policies[site].spec.privacy.min_cases, 1)
         try:
@@ -67,7 +67,7 @@ def survey_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
             found.findings.append(Finding(warning, hint=explain(error) if says_more else ""))
             continue
         if surveyed.account:
-            say(visible(f"{site}: {surveyed.account.line()}"))
+            found.inventory.append(visible(f"{site}: {surveyed.account.line()}"))
         found.findings += _findings(site, surveyed.problems, are_skipped=True)
         found.findings += _findings(site, surveyed.notices)
         if surveyed.statistics:

@@ -62,6 +62,8 @@ async def draw_examples(folder: Folder, plan: Plan, sites: Mapping[str, Path], t
     """Segment a few validation cases of some sites with the delivered model, if its task has examples."""
     if not ((commands := commands_of(plan)) and commands.has_examples):
         return
+    if plan.model.local:  # the delivered model is incomplete, and its outlines are not those that were scored
+        return
     (folder.out / EXAMPLES).mkdir(exist_ok=True)
     outs = {site: folder.out / EXAMPLES / f"{site}.npz" for site in plan.training_sites[:_MAX_EXAMPLE_SITES]}
     missing = {site: out for site, out in outs.items() if not out.exists()}

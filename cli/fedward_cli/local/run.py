@@ -22,6 +22,7 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Attempt, Folder, locked
 from fedward_cli.jobs.automatic import configure_job
 from fedward_cli.jobs.duration import announce_duration
+from fedward_cli.jobs.findings import in_brief
 from fedward_cli.jobs.guarantees import privacy_warnings
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.machine import disk_shortage, gpu_shortage, gpu_warning
@@ -33,6 +34,7 @@ from fedward_cli.local.attempts import begin
 from fedward_cli.local.continuation import consequences, continue_run
 from fedward_cli.local.credentials import issue_certificates, write_job_tokens
 from fedward_cli.local.erasure import erase_departed
+from fedward_cli.local.insight import has_synthetic_data, mark_if_outdated, with_insight
 from fedward_cli.local.numbering import clear_false_start
 from fedward_cli.local.plan import learning_warnings
 from fedward_cli.local.processes import Addresses, Commands, Crash, Ports, Supervisor, check_trainer_installed
@@ -58,6 +60,7 @@ from fedward_cli.tracking.points import TensorBoard
 from fedward_node.trainer.throughput import WAITS_FOR_DATA, WAITS_FOR_DATA_WARNING
 from fedward_operator import reasons
 from fedward_protocol import logs
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan
 from fedward_protocol.quantities import invalid_variables
 from fedward_protocol.reasons import Reason, describe
@@ -150,8 +153,8 @@ def _review_data(folder: Folder, job: JobFile, plan: Plan, say: Callable[[str], 
     """Show and record the warnings about the sites' data, and record the values of its labels."""
     found = job.site_data or survey_sites(job, say)
     findings = found.unsolved(plan.training, plan.data.modalities)
-    for finding in findings:
-        say(f"warning: {finding}")
+    for line in in_brief(findings):
+        say(f"warning: {line}")
     for warning in (*learning_warnings(job, plan, found), *privacy_warnings(job, plan, found)):
         say(f"warning: {warning}")
     for warning in subgroup_warnings(job, plan):
@@ -187,6 +190,7 @@ class _Run:
     lost: dict[str, Problem] = field(default_factory=dict)
     """Why a site can no longer take part, by its name."""
     refusals: dict[str, int] = field(default_factory=dict)
+    is_synthetic: bool = False
     forkserver: Path | None = None
     """The socket of the process that has imported torch, once it is started. The extras use it too."""
 
@@ -220,8 +224,9 @@ class _Run:
         async with AsyncExitStack() as afterwards:
             if before:
                 self.view.say(f"{self.attempt.plan.job.name} has completed before")
-                result = before
+                result = mark_if_outdated(before, self.folder, self.job.data_folders())
             else:
+                self.is_synthetic = has_synthetic_data(self.job)
                 self._announce()
                 self.tensorboard = TensorBoard(self.folder.out, self.attempt.plan.evaluation.metric)
                 self.tensorboard.write(self.history.records, read_closed(self.folder.out))
@@ -235,10 +240,11 @@ class _Run:
         rounds = f"{plan.rounds.count} round{'' if plan.rounds.count == 1 else 's'}"
         again = f", attempt {self.attempt.number}" if self.attempt.number > 1 else ""
         names = [f"{site} (external)" if plan.is_external(site) else site for site in plan.sites]
-        say(f"{plan.job.name}{again}: {rounds if plan.rounds.count else 'evaluation'} at {', '.join(names)}")
+        work = rounds if plan.rounds.count else "evaluation"
+        scans = ", on synthetic scans" if self.is_synthetic else ""
+        say(f"{plan.job.name}{again}: {work} at {listed(names)}{scans}")
         if self.job.configuration and plan.model.network and (commands := commands_of(plan)):
-            chosen = f"{plan.model.network.name}, {commands.settings(plan)}"
-            say(f"configured automatically: {chosen}; `fedward plan` shows every choice with its reason")
+            say(f"configured automatically: {plan.model.network.name}, {commands.settings(plan)}")
         if self.job.inherited:
             say(f"taken from model.initial: {', '.join(self.job.inherited)}")
         if warning := direction_warning(plan.evaluation, plan.data.regions):
@@ -463,7 +469,9 @@ class _Run:
 
     def _write(self, ending: Ending) -> Result:
         result = result_of(self.attempt, self.history, self.started_at, ending, self.job.job.spec.image)
-        return write_result(self.folder.out, result)
+        if ending.state == "Completed":
+            result = with_insight(result, self.folder, self.job, self.attempt.plan)
+        return write_result(self.folder.out, result.model_copy(update={"synthetic": self.is_synthetic}))
 
 
 async def _cancel_when(stop: threading.Event, working: asyncio.Future[Result]) -> None:

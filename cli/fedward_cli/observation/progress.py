@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from fedward_cli.records.metrics import shown_overall
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.plan import Plan
 from fedward_protocol.wire import federation_pb2 as pb
 
@@ -71,7 +72,7 @@ class Progress:
 def of_status(plan: Plan, status: pb.JobStatus) -> Progress:
     """Read the progress of a local run from its aggregator's status."""
     metric, label = shown_overall(plan.evaluation.metric, status.metrics)
-    absent = ", ".join(site.name for site in status.sites if site.state == "Absent")
+    absent = listed(site.name for site in status.sites if site.state == "Absent")
     waiting = f"waiting for {absent} to start and read the data" if status.state == "Waiting" and absent else ""
     means = ((site.name, mean) for site in status.sites for name, mean in site.metrics.items() if name == metric)
     scores = {site: mean.sum / mean.count for site, mean in means if mean.count}

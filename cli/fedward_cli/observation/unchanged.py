@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Problem
+from fedward_cli.report.wording import sentence
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"
@@ -28,10 +29,8 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
                 "check the labels and any filters, try larger training.penalties, crop the images to the finding, "
                 "or fine-tune (--effort full)"
             )
-        detail = (
-            f"no round improved {metric}, so the delivered model is the initial one, without any training; {remedy}"
-        )
-        yield Problem(reason=REASON, detail=detail)
+        detail = f"no round improved {metric}, so the delivered model is the initial one, without any training"
+        yield Problem(reason=REASON, detail=detail, remedy=sentence(remedy))
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
@@ -49,5 +48,5 @@ def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:
     shown = ", ".join(map(str, rounds[:_SHOWN_ROUNDS]))
     if len(rounds) > _SHOWN_ROUNDS:
         shown += f" and {len(rounds) - _SHOWN_ROUNDS} more"
-    detail = f"no weight changed in round{'s' if len(rounds) > 1 else ''} {shown}; {remedy}"
-    return Problem(reason=REASON, detail=detail, site=site, round=rounds[0], count=len(rounds))
+    detail = f"no weight changed in round{'s' if len(rounds) > 1 else ''} {shown}"
+    return Problem(reason=REASON, detail=detail, site=site, round=rounds[0], count=len(rounds), remedy=sentence(remedy))

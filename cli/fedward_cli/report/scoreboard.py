@@ -85,6 +85,11 @@ class SplitScores:
             f"{selected}; the {_value(shown)} here counts each {unit} once."
         )
 
+    @property
+    def direction(self) -> int:
+        """1 if higher values of the main metric are better, -1 if lower ones are, and 0 if that is unknown."""
+        return self._result.direction_of(self.main[0])
+
     def worst(self, metric: str, label: str = "") -> Score | None:
         """Return the score of the worst-served site, if there are several and the metric has a known direction."""
         scores = [score for site in self.sites if (score := self.get(site, metric, label))]
@@ -187,15 +192,19 @@ class SplitScores:
         gains = self.gains()
         rows = []
         for gain in gains:
-            joined = self.get(gain.site, gain.metric, gain.label)
-            if joined and _are_weighted_alike(joined, gain):
-                both = [wording.number(joined.value - gain.value, joined), _value(joined)]
-            else:
-                both = [UNKNOWN, UNKNOWN]
+            alone = self.alone(gain)
+            both = [alone, UNKNOWN if alone == UNKNOWN else _value(self.get(gain.site, gain.metric, gain.label))]
             everyone = "mean within sites" if gain.metric.endswith(OF_SITES) else ALL_SITES
             rows.append([gain.site or everyone, str(gain.patients), *both, figure(gain), self.verdict(gain)])
         difference = f"difference in {self.name(gains[-1].metric, gains[-1].label)}" if gains else ""
         return Table(["site", f"{self._result.counted}s", "alone", "federated", difference, "federated is"], rows)
+
+    def alone(self, gain: Score) -> str:
+        """Return the score of the model that was trained alone, if it follows from the gain."""
+        joined = self.get(gain.site, gain.metric, gain.label)
+        if joined and _are_weighted_alike(joined, gain):
+            return wording.number(joined.value - gain.value, joined)
+        return UNKNOWN
 
     def verdict(self, gain: Score) -> str:
         """Return how the federated model compares with the one trained alone, judged by the interval."""

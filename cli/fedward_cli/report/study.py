@@ -116,6 +116,11 @@ def _unusable(cases: int) -> str:
     return plural(cases, "case") if cases else "none reported"
 
 
+def training_size(site: SiteResult, result: Result) -> str:
+    """Return on how many cases or patients a site has trained."""
+    return str(_training(site, result))
+
+
 def _training(site: SiteResult, result: Result) -> _Group:
     is_private = bool(result.network and result.network.patient_privacy)
     counts_patients = is_private and result.task is not None and result.task.counts_private_patients

@@ -1,117 +1,176 @@
-"""What `fedward run` prints when a run has ended."""
+"""What `fedward run` prints when a run has ended: its scores, its findings, and what to open."""
 
 from __future__ import annotations
 
+import math
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
-from fedward_cli.records import MODEL_CARD, TABLES, Result, read_warnings
+from fedward_cli.records import REPORT, Finding, Result, Score, read_rounds
+from fedward_cli.records.findings import LABELS_CONTRADICTED
+from fedward_cli.report import wording
 from fedward_cli.report.classifier import confusion_table
-from fedward_cli.report.label_check import label_notes, label_warnings
-from fedward_cli.report.scoreboard import SplitScores, cautions, scoreboard, unit_notes
-from fedward_cli.report.table import Table
-from fedward_cli.report.weaknesses import weaknesses
-from fedward_cli.report.wording import decisions
+from fedward_cli.report.data import overall_curve
+from fedward_cli.report.findings import findings_of, label_pages
+from fedward_cli.report.findings.course import has_local_tensors
+from fedward_cli.report.findings.labels import contradicted_cases
+from fedward_cli.report.scoreboard import SplitScores, scoreboard
+from fedward_cli.report.study import training_size
+from fedward_cli.report.table import UNKNOWN, Table
 from fedward_cli.tasks import commands_for
-from fedward_protocol.kept_models import LABELS_PAGE
-from fedward_protocol.reasons import Reason
+from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
+from fedward_protocol.datasets.comparison import listed
 
 _MOST_ROWS = 16
+_MOST_LABELS = 8
+_MOST_EVALUATIONS = 3 * ROUNDS_IN_A_ROW
 
 
 def achievements(result: Result, folder: Path) -> Iterator[str]:
-    """Yield the scores and files of a completed run, and the command that applies its model."""
+    """Yield all that a completed run prints to standard output."""
+    yield from scores(result, folder)
+    yield from next_steps(result, folder)
+
+
+def scores(result: Result, folder: Path) -> Iterator[str]:
+    """Yield the learning curve and the tables of a completed run, and then its result."""
     if result.state != "Completed":
         return
-    if result.ended_early:
-        yield result.ended_early
-    for site in result.sites if result.rounds_planned == 0 else ():
+    yield from _training(result, folder)
+    for site in result.sites if result.rounds_planned == 0 and not result.is_built_in else ():
         means = (f"{name} {mean.value:.4g}" for name, mean in site.metrics.items() if mean.value is not None)
-        if not (site.is_external or result.decision_rule):  # whose accuracy may be from before its threshold
+        if not site.is_external:
             yield f"{site.name}: {', '.join(means) or 'no metrics'}"
     board = scoreboard(result)
-    for split in board:
-        yield from _scores(split, result, in_detail=split is board[0] or split.split == "external")
-    yield from unit_notes(board, result)
-    yield from decisions(result)
-    yield from cautions(board)
-    yield from weaknesses(board, result)
-    yield from label_notes(result)
-    if result.metric and result.model and result.model.round < result.rounds_done:
-        yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
-    yield from _files(result, folder)
-
-
-def _files(result: Result, folder: Path) -> Iterator[str]:
-    yield f"model:  {folder / 'model.safetensors'}"
-    yield f"report: {folder / 'report.html'}"
-    if (folder / MODEL_CARD).exists():
-        yield f"card:   {folder / MODEL_CARD}"
-        yield f"tables: {folder / TABLES}"
-    run = Folder(folder)
-    if any((run.trainer(site.name) / "cases.csv").exists() for site in result.sites):
-        yield f"cases:  {folder / run.trainer('SITE').relative_to(run.out) / 'cases.csv'}, each case's scores"
-    if any((run.trainer(site.name) / LABELS_PAGE).exists() for site in result.sites):
-        yield f"labels: {folder / run.trainer('SITE').relative_to(run.out) / LABELS_PAGE}, the most doubtful ones"
-    if result.task and result.task.needs_bundle:
-        yield f"bundle: {run.bundle}, the whole model to pass on"
-    if result.task:
-        out = commands_for(result.task).prediction_folder
-        yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"
-
-
-def _scores(split: SplitScores, result: Result, *, in_detail: bool) -> Iterator[str]:
-    yield f"{split.split}: {split.meaning}"
-    yield from _indented(split.overview())
-    if split.selection:
-        yield f"  {split.selection}"
-    if not in_detail:
-        return
-    if ("", "") in split.matrices:
-        yield from _indented(confusion_table(split, result))
-    if len(split.sites) > 1:
-        yield from _indented(split.by_site())
-    yield from _indented(split.by_label())
-    if split.unscored:
-        yield f"  {split.unscored}"
-    if gains := split.worth_joining():
-        yield "compared with training alone, on the same test patients and for as many steps as each site takes here"
-        yield from _indented(gains)
-
-
-def _indented(table: Table) -> Iterator[str]:
-    """Yield a table's first rows and an empty line."""
-    if not table:
-        return
-    header, *rows = table.lines()
-    if len(rows) > _MOST_ROWS:
-        rows[_MOST_ROWS - 1 :] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
-    yield from (f"  {line}" for line in (header, *rows))
+    has_test = any(split.split == "test" for split in board)
+    shown = [split for split in board if split.split != "validation" or not has_test]
+    for split in shown:
+        if len(split.sites) > 1:
+            yield from _spaced(_by_site(split, result))
+        if ("", "") in split.matrices and split is shown[0]:
+            yield from _spaced(confusion_table(split, result))
+    yield from wording.decisions(result)
     yield ""
+    for split in shown:
+        yield from _result(split, result)
+    if not board:
+        yield "No site reported a score of this model."
 
 
 def problems(result: Result, folder: Path) -> Iterator[str]:
-    """Yield why a run stopped or failed, or the warnings of a completed one."""
+    """Yield a run's findings, and how to go on if it has not completed."""
+    for finding in findings_of(result, folder):
+        yield f"{finding.severity}: {finding} [{finding.code}]"
+        if finding.severity != "note" or finding.code == LABELS_CONTRADICTED:
+            yield from _pages(finding, folder)
     if result.state == "Stopped":
         yield "stopped; run the same command again to resume"
     elif result.state == "Failed":
-        why = f": {result.failure.reason} {result.failure.detail}" if result.failure else ""
-        yield f"error: the job failed{why}"
-        yield from _of_sites(result)
         yield f"logs: {folder / 'logs'}"
+
+
+def next_steps(result: Result, folder: Path) -> Iterator[str]:
+    """Yield how to use the model of a completed run, and the page to open."""
+    if result.state != "Completed":
+        return
+    if has_local_tensors(result, folder):
+        store = shlex.quote(str(folder / "run/gateways/SITE"))
+        yield f"next:   fedward models get {result.name} --from {store} --out MODEL"
+    elif result.task:
+        out = commands_for(result.task).prediction_folder
+        yield f"next:   fedward predict {shlex.quote(str(folder))} SCANS --out {out}"
     else:
-        yield from (f"warning: {each.detail}" for each in result.problems if each.site is None)
-        yield from (f"warning: {line}" for line in _of_sites(result))
-        yield from (f"warning: site {line}" for line in label_warnings(result))
-        if skipped := [f"{site.skipped_cases} at {site.name}" for site in result.sites if site.skipped_cases]:
-            yield f"warning: cases were skipped: {', '.join(skipped)}"
-        if codes := sorted({each.code for each in read_warnings(folder)}):
-            yield f"warning: the report explains problems of the data: {', '.join(codes)}"
+        yield f"model:  {folder / 'model.safetensors'}"
+    yield f"report: {folder / REPORT}"
 
 
-def _of_sites(result: Result) -> Iterator[str]:
-    for each in result.problems:
-        if each.site and each.reason != Reason.ROUND_CLOSED:
-            yield f"site {each.site}: {each.detail}"
+def _training(result: Result, folder: Path) -> Iterator[str]:
+    curve = overall_curve(read_rounds(folder), result.metric)
+    if trained := [number for number in curve if number > 0]:
+        every = math.ceil(len(trained) / _MOST_EVALUATIONS)
+        shown = {number: curve[number] for number in trained[::-every]}
+        yield from curve_lines(f"validation {wording.title(result.metric)}", result.metric, shown)
+    if result.ended_early:
+        yield result.ended_early
+    if result.metric and result.model and result.model.round < result.rounds_done:
+        yield f"the model is that of round {result.model.round} of {result.rounds_done}, with the best {result.metric}"
+
+
+def _by_site(split: SplitScores, result: Result) -> Table:
+    """Return each site's main score, beside that of the model which it trained alone."""
+    if not (result.is_built_in or split.gains()):  # any metric of a program may be the one that matters
+        return split.by_site()
+    trained = {site.name: training_size(site, result) for site in result.sites if site.training_cases and site.rounds}
+    gains = {gain.site: gain for gain in split.gains() if (gain.metric, gain.label) == split.main}
+    rows = []
+    for site in split.sites:
+        score = split.get(site, *split.main)
+        row = [site, trained.get(site, UNKNOWN), wording.size(score) if score else UNKNOWN]
+        if score and (gain := gains.get(site)):
+            row += [wording.number(score.value, score), split.alone(gain), wording.figure(gain)]
+        else:
+            row += [wording.figure(score), UNKNOWN, UNKNOWN]
+        rows.append(row)
+    main = f"{split.split} {split.name(*split.main)}"
+    header = ["site", "trained on", "scored on", main, "alone", "gain (95 % interval)"]
+    return Table(header, rows).without_empty_columns()
+
+
+def _result(split: SplitScores, result: Result) -> Iterator[str]:
+    """Yield the scores of all sites together. A segmentation's distances need the explanations in the report."""
+    headline = [split.headline] if split.headline else []
+    others = [] if result.regions and headline else [score for score in split.overall if score not in headline]
+    for score in headline:
+        synthetic = ", on synthetic scans" if result.synthetic else ""
+        name = f"{split.split.capitalize()} {split.name(score.metric, score.label)}"
+        yield f"{name} {wording.figure(score)}, {wording.basis(score)}{synthetic}"
+    if not headline:
+        yield f"{split.split.capitalize()} scores"
+    if split.split != "test":
+        yield f"  {wording.sentence(split.meaning)}"
+    if split.selection:
+        yield f"  {split.selection}"
+    if labels := _by_label(split, result):
+        yield f"  {labels}"
+    rows = [[split.name(score.metric), wording.figure(score), wording.basis(score)] for score in others]
+    yield from (f"  {line}" for line in _first_rows(Table(["", "", ""], rows))[1:])
+    if gains := split.gains():
+        yield _gain(split, gains[0])
+
+
+def _by_label(split: SplitScores, result: Result) -> str:
+    """Return the main metric of each label. Of many labels, the worst are shown."""
+    found = [score for label in split.labels if (score := split.get("", split.main[0], label))]
+    if len(found) < 2 and len(result.regions) < 2:
+        return ""
+    if len(found) > _MOST_LABELS:
+        found.sort(key=lambda score: split.direction * score.value)
+    without_intervals = (score.model_copy(update={"low": None, "high": None}) for score in found)
+    parts = (f"{split.label_name(score.label)} {wording.figure(score)}" for score in without_intervals)
+    return listed(parts, _MOST_LABELS, "; ")
+
+
+def _gain(split: SplitScores, gain: Score) -> str:
+    where = f" at {gain.site}" if gain.site and len(split.sites) > 1 else ""
+    difference = f"{split.name(gain.metric, gain.label)} {wording.figure(gain)}"
+    return f"Compared with training alone{where}: {difference}, {split.verdict(gain)}"
+
+
+def _pages(finding: Finding, folder: Path) -> Iterator[str]:
+    """Yield where to see the labels of a finding. Only the terminal names cases, because it is not passed on."""
+    for site, page in label_pages(finding, folder).items():
+        cases = contradicted_cases(Folder(folder), site) if finding.code == LABELS_CONTRADICTED else []
+        yield f"  see {listed(cases, 3)} in {folder / page}" if cases else f"  see {folder / page}"
+
+
+def _spaced(table: Table) -> list[str]:
+    return ["", *_first_rows(table)] if table else []
+
+
+def _first_rows(table: Table) -> list[str]:
+    header, *rows = table.lines()
+    if len(rows) > _MOST_ROWS:
+        rows[_MOST_ROWS - 1 :] = [f"… {len(rows) - _MOST_ROWS + 1} more in the report"]
+    return [header, *rows]

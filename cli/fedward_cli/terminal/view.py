@@ -16,7 +16,9 @@ from rich.text import Text
 
 from fedward_cli.errors import printable
 from fedward_cli.observation.progress import PREPARE, Progress, SiteProgress
+from fedward_cli.terminal.curve import ROUNDS_IN_A_ROW, curve_lines
 from fedward_cli.terminal.remaining import RemainingTime, in_words
+from fedward_protocol.datasets.comparison import listed
 from fedward_protocol.label_check.verdicts import WARNINGS
 from fedward_protocol.scores.known_metrics import digits_of
 
@@ -30,12 +32,14 @@ _STAGES = {
     "wait": "Waiting",
 }
 """What a site does, unless it trains."""
+_STATES = {"Absent": "Not connected", "Attending": "Connected"}
+"""The aggregator's states of a site that need plainer words."""
 _FEW_ROUNDS = 30
 """Each round of such a job gets a line; of a longer job, each tenth of its rounds."""
 _QUIET_S = 60.0
 """After so long without a line, any progress gets one."""
-_OTHER_LINES = 6
-"""The lines beside the sites' rows: bar and tally, which may both wrap, the heading and the cursor."""
+_OTHER_LINES = 8
+"""The lines beside the sites' rows: bar and tally, which may both wrap, the curve, the heading and the cursor."""
 
 
 class View:
@@ -76,13 +80,11 @@ class Lines(View):
         self._labels = _LabelWarnings()
 
     def show(self, progress: Progress) -> None:
-        state = "Training" if progress.state == "Aggregating" else progress.state
         now = self._clock()
         left = self._remaining.update(progress, now)
-        awaited = progress.message if state.startswith("Waiting") else ""
         prepared = _prepared(progress)
-        milestone = (_part_of_rounds(progress), _prepared_quarters(progress), state, awaited, left is None)
-        position = (progress.round, prepared)
+        milestone = self._milestone_of(progress, left)
+        position = (progress.round, prepared, progress.state == "Waiting" and progress.message)
         is_due = position != self._position and now - self._written_at >= _QUIET_S
         if milestone != self._milestone or is_due:
             self._milestone, self._position, self._written_at = milestone, position, now
@@ -99,6 +101,26 @@ class Lines(View):
     def say(self, text: str) -> None:
         self._write(f"{datetime.now():%H:%M:%S} {printable(text)}")
 
+    def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:
+        state = "Training" if progress.state == "Aggregating" else progress.state
+        awaited = progress.message if state.startswith("Waiting") else ""
+        return _part_of_rounds(progress), _prepared_quarters(progress), state, awaited, seconds_left is None
+
+
+class FewLines(Lines):
+    """For a run that ends with a summary of all rounds. Its only milestone is the start of the training."""
+
+    def __init__(self, write: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
+        super().__init__(write, clock)
+        self._written_at = clock()
+
+    def say(self, text: str) -> None:
+        self._written_at = self._clock()
+        super().say(text)
+
+    def _milestone_of(self, progress: Progress, seconds_left: float | None) -> tuple[object, ...]:  # noqa: ARG002
+        return ("started",) if progress.round else ()
+
 
 def _part_of_rounds(progress: Progress) -> int:
     return progress.round if progress.rounds <= _FEW_ROUNDS else 10 * progress.round // progress.rounds
@@ -112,14 +134,15 @@ def _prepared_quarters(progress: Progress) -> int:
 
 def _prepared(progress: Progress) -> str:
     shares = [f"{site.name} {site.fraction:.0%}" for site in progress.sites if site.stage == PREPARE]
-    return f"; cases prepared: {', '.join(shares)}" if shares else ""
+    return f"; cases prepared: {listed(shares)}" if shares else ""
 
 
 class LiveTable(View):
-    """Draws a bar of the rounds and a table of the sites, and updates them in place."""
+    """Draws a bar of the rounds and a table of the sites, and updates them in place. If transient, both vanish."""
 
-    def __init__(self, console: Console) -> None:
-        self._console, self._live = console, Live(console=console, refresh_per_second=2)
+    def __init__(self, console: Console, *, is_transient: bool = False) -> None:
+        self._console, self._live = console, Live(console=console, refresh_per_second=2, transient=is_transient)
+        self._curve: dict[int, float] = {}
         columns = (BarColumn(24), TextColumn("{task.description}", markup=False, table_column=Column(no_wrap=False)))
         self._rounds = ProgressBar(*columns)
         self._bar = self._rounds.add_task("")
@@ -127,19 +150,21 @@ class LiveTable(View):
         self._remaining = RemainingTime()
 
     def show(self, progress: Progress) -> None:
-        done = progress.rounds if progress.outcome == "Completed" else max(0, progress.round - 1)
+        done = progress.rounds if "Completed" in (progress.outcome, progress.state) else max(0, progress.round - 1)
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
         table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
         shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES)
         for site in shown:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
-            state = _STAGES.get(site.stage, site.state) + fraction
+            state = _STAGES.get(site.stage, _STATES.get(site.state, site.state)) + fraction
             value = _score(site, progress)
             table.add_row(
                 site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site), no_wrap=bool(others))
             )
-        self._live.update(Group(self._rounds, table, *([_tally(others)] if others else [])))
+        self._live.update(
+            Group(self._rounds, *self._latest_scores(progress), table, *([_tally(others)] if others else []))
+        )
         self._live.start()
         for line in self._labels.news(progress):
             self.say(line)
@@ -149,6 +174,15 @@ class LiveTable(View):
 
     def close(self) -> None:
         self._live.stop()
+
+    def _latest_scores(self, progress: Progress) -> list[Text]:
+        if progress.evaluated_round and progress.value is not None:
+            self._curve[progress.evaluated_round] = progress.value
+        if len(self._curve) < 2:
+            return []
+        latest = dict(sorted(self._curve.items())[-ROUNDS_IN_A_ROW:])
+        lines = curve_lines(progress.label or progress.metric, progress.metric, latest)
+        return [Text(line, no_wrap=True) for line in lines]
 
 
 def _fit(sites: Sequence[SiteProgress], rows: int) -> tuple[Sequence[SiteProgress], Sequence[SiteProgress]]:

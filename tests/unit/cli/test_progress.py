@@ -15,7 +15,7 @@ from fedward_cli.cluster.kubectl import ClusterError
 from fedward_cli.cluster.watch import follow_job, of_job
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.observation.progress import Progress, SiteProgress, of_status, with_preparation
-from fedward_cli.terminal.view import Lines, LiveTable
+from fedward_cli.terminal.view import FewLines, Lines, LiveTable
 from fedward_protocol.wire import federation_pb2 as pb
 
 
@@ -167,6 +167,28 @@ def test_of_many_quick_rounds_only_some_get_a_line(seconds, shown):
         view.show(Progress("job", "Training", "", number, 100, "auc", None, ()))
 
     assert [int(re.search(r"round (\d+)/100", line)[1]) for line in lines] == shown
+
+
+def test_a_run_with_a_summary_writes_a_line_when_it_starts_to_train_and_then_one_a_minute():
+    lines, now = [], [0]
+    view = FewLines(lines.append, lambda: now[0])
+    for absent in range(13):
+        view.show(Progress("job", "Waiting", f"waiting for {absent}", 0, 9, "dice", None, ()))
+    for number in range(1, 10):
+        now[0] += 20
+        view.show(Progress("job", "Training", "", number, 9, "dice", None, ()))
+
+    assert [int(re.search(r"round (\d)/9", line)[1]) for line in lines] == [1, 4, 7]
+
+
+def test_a_terminal_keeps_the_scores_of_earlier_rounds():
+    screen = io.StringIO()
+    view = LiveTable(Console(file=screen, width=100, color_system=None))
+    for number in (1, 2, 3):
+        view.show(Progress("job", "Training", "", number + 1, 9, "dice", number / 10, (), evaluated_round=number))
+    view.close()
+
+    assert "0.100  0.200  0.300" in screen.getvalue()
 
 
 def test_a_terminal_shows_a_table_of_the_sites():

@@ -113,8 +113,9 @@ def test_the_auc_is_that_of_all_cases_with_external_sites_apart(tmp_path):
         value, low, high = (float(rows[split, "", "auc"][column]) for column in ("value", "low", "high"))
         assert value == tracked[f"{split}_auc"] == pytest.approx(roc_auc_score(labels, scores), abs=1e-3)
         assert float(rows[split, "", "sensitivity"]["value"]) == pytest.approx(recall_score(labels, scores > 0.5))
-        for text in shown:
-            assert f"AUC {value:.3f} ({low:.3f} to {high:.3f}) pooled over {len(labels)} cases" in text
+        figure, basis = f"AUC {value:.3f} ({low:.3f} to {high:.3f})", f"pooled over {len(labels)} cases"
+        assert all(f"{figure} {basis}" in text for text in shown[1:])
+        assert (f"{split.capitalize()} {figure}, {basis}" in shown[0]) == (split != "validation")
     assert result.metrics == {"auc": tracked["validation_auc"]}
     assert {row["split"] for row in read_csv(tmp_path / "tables/roc.csv")} == set(splits)
     assert not result.problems
@@ -151,7 +152,10 @@ def test_each_site_sees_whether_joining_was_worth_it(tmp_path):
         "west": per_case(dice=[0.4, 0.5, 0.6], gains=[-0.19, -0.2, -0.21]),
     }
     ended(tmp_path, dict.fromkeys(tests, plain(dice=0.9)), tests, evaluation={"trainAlone": True})
-    for text in texts(tmp_path):
+    summary, *pages = texts(tmp_path)
+    assert "north 3 patients 0.800 0.700 +0.100 (+0.075 to +0.125)" in summary
+    assert "training alone: Dice -0.030" in summary
+    for text in pages:
         assert "north 3 0.700 0.800 +0.100 (+0.075 to +0.125) better" in text
         assert "(-0.130 to +0.130) not clearly different" in text
         assert "(-0.225 to -0.175) worse" in text
@@ -180,7 +184,7 @@ def test_a_site_that_lacks_a_metric_is_named_with_all_that_it_lacks(tmp_path):
     ended(tmp_path, reports, reports)
     for text in texts(tmp_path):
         for split in ("test", "validation"):
-            assert f"some means ({split}) leave out south, which released no finite value of dice_et, hd95" in text
+            assert f"Some means ({split}) leave out south, which released no finite value of dice_et, hd95" in text
 
 
 def test_a_regions_figure_says_if_it_is_not_the_mean_of_all_patients(tmp_path):
@@ -231,7 +235,7 @@ def test_a_mean_of_noisy_scores_names_the_site_that_it_lacks(tmp_path, withheld)
 
 def test_the_means_name_a_site_that_released_only_its_check_of_labels(tmp_path):
     ended(tmp_path, {"north": per_case(dice=[0.7, 0.8, 0.9]), "south": {"summaries": {"label_check": {}}}})
-    assert all("the means leave out south" in text for text in texts(tmp_path))
+    assert all("The means leave out south" in text for text in texts(tmp_path))
 
 
 def test_a_job_without_a_study_is_not_said_to_have_described_one(tmp_path):

@@ -16,8 +16,8 @@ def test_delivering_the_initial_model_after_training_is_a_warning(best, latest, 
 def test_the_remedy_for_an_untrained_linear_head_names_settings_that_it_has():
     status = pb.JobStatus(state="Completed", best=pb.ModelRef(round=0), latest=pb.ModelRef(round=40))
     (problem,) = of_delivery(status, "log_loss", is_exact_head=True)
-    assert "training.penalties" in problem.detail
-    assert "learning rate" not in problem.detail
+    assert "training.penalties" in problem.remedy
+    assert "learning rate" not in problem.remedy
 
 
 def test_the_sites_of_a_resumed_run_are_not_lost_before_they_connect(documents):

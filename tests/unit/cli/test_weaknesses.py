@@ -9,7 +9,7 @@ from tests.unit.cli import runs
 from fedward_cli.records import MODEL_CARD, RESULT, Mean, Score, write_record
 from fedward_cli.records.result import Segmentation
 from fedward_cli.report.page import write_report
-from fedward_cli.terminal.summary import achievements
+from fedward_cli.terminal.summary import achievements, problems
 from fedward_imaging.segmentation.excess import Excess
 
 GOOD = {"dice": 0.8, "dice_liver": 0.9, "dice_cyst": 0.7, "too_large": 0.1, "too_many_pieces": 0.2}
@@ -27,7 +27,11 @@ def texts(folder, values, **changes):
     result = result.model_copy(update=changes)
     write_record(folder / RESULT, result)
     report = write_report(folder).read_text("utf-8")
-    return "\n".join(achievements(result, folder)), report, (folder / MODEL_CARD).read_text("utf-8")
+    return (
+        "\n".join([*achievements(result, folder), *problems(result, folder)]),
+        report,
+        (folder / MODEL_CARD).read_text("utf-8"),
+    )
 
 
 @pytest.mark.parametrize("poor", [None, *FINDINGS])
@@ -68,7 +72,7 @@ def test_another_split_does_not_hide_the_advice_from_the_validation(other, tmp_p
 @pytest.mark.parametrize(("dimensions", "unit"), [(3, " in mm"), (2, " in mm or px"), (None, "")])
 def test_a_distance_has_its_unit_unless_a_program_reports_it(dimensions, unit, tmp_path):
     task = dimensions and Segmentation(regions=("liver", "cyst"), dimensions=dimensions)
-    for text in texts(tmp_path, GOOD | {"hd95": 3.0, "hd95_cyst": 4.0}, segmentation=task):
+    for text in texts(tmp_path, GOOD | {"hd95": 3.0, "hd95_cyst": 4.0}, segmentation=task)[1:]:
         assert set(re.findall(r"(?<!<b>)HD95( in mm(?: or px)?)?", text)) == {unit}
         assert ("without a spacing" in text) == bool(unit)
 

@@ -8,12 +8,11 @@ from pathlib import Path
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Problem, Result
-from fedward_cli.records.findings import DATA_CHANGED
+from fedward_cli.records.findings import DATA_CHANGED, LABELS_CONTRADICTED
 from fedward_cli.report.data import explain
 from fedward_cli.report.wording import plural, sentence
 from fedward_protocol.reasons import Reason
 
-MODEL_INCOMPLETE = "ModelIncomplete"
 _REMEDIES = {DATA_CHANGED: "Earlier rounds used the earlier data. For a model of today's data alone, start a new run."}
 
 
@@ -23,27 +22,31 @@ def course_findings(result: Result, out: Path) -> Iterator[Finding]:
         when = f" in round {failure.round}" if failure.round else ""
         message = sentence(f"the job failed{when}: {explain(failure.reason, failure.detail)}")
         yield Finding(code=failure.reason, severity="error", message=message, remedy=failure.remedy)
-    yield from (_of_problem(each) for each in result.problems if each.reason != Reason.ROUND_CLOSED)
+    yield from (_of_problem(each, result) for each in result.problems if each.reason != Reason.ROUND_CLOSED)
     yield from _missed_rounds(result)
-    if _has_local_tensors(result, out):
+    if has_local_tensors(result, out):
         yield Finding(
-            code=MODEL_INCOMPLETE,
+            code="ModelIncomplete",
             severity="note",
             message="Each site was scored with its own tensors of model.local. The model file lacks them.",
             remedy="Get a site's whole model with fedward models get.",
         )
 
 
-def _has_local_tensors(result: Result, out: Path) -> bool:
+def has_local_tensors(result: Result, out: Path) -> bool:
+    """Return whether each site has kept a part of the model."""
     try:
         return bool(Folder(out).read_plan().model.local)  # the results of releases before 0.6 do not record it
     except (OSError, InputError):
         return result.network is not None and result.network.has_local_tensors
 
 
-def _of_problem(problem: Problem) -> Finding:
+def _of_problem(problem: Problem, result: Result) -> Finding:
+    # Even with right labels, a classifier is confidently wrong about some cases.
+    is_usual = problem.reason == LABELS_CONTRADICTED and result.decision_rule is not None
     return Finding(
         code=problem.reason,
+        severity="note" if is_usual else "warning",
         sites=(problem.site,) if problem.site else (),
         message=sentence(problem.detail or explain(problem.reason, "")),
         remedy=problem.remedy or _REMEDIES.get(problem.reason, ""),

@@ -10,7 +10,11 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.records import Finding, Result
 from fedward_cli.records.findings import LABELS_CONTRADICTED
 from fedward_protocol.kept_models import LABELS_PAGE
+from fedward_protocol.label_check.findings import findings_path, read_findings
 from fedward_protocol.label_check.verdicts import MODEL_TOO_WEAK, WARNINGS
+
+_FIRM_DOUBT = 0.9
+"""A mask reaches it if it shares almost nothing with a confident prediction."""
 
 
 def label_findings(result: Result) -> Iterator[Finding]:
@@ -28,6 +32,12 @@ def label_findings(result: Result) -> Iterator[Finding]:
             message="When the labels were checked, the model fitted them too poorly to judge them.",
             remedy=f"If the scores are poor too, look at {LABELS_PAGE}.",
         )
+
+
+def contradicted_cases(folder: Folder, site: str) -> list[str]:
+    """Return the cases at a local site whose labels the model contradicts firmly, the most doubtful first."""
+    checked = read_findings(findings_path(folder.trainer(site)), folder.read_plan())
+    return [each.case for each in checked.cases if each.doubt >= _FIRM_DOUBT] if checked else []
 
 
 def label_pages(finding: Finding, out: Path) -> dict[str, Path]:

@@ -1,0 +1,113 @@
+"""What a local run adds to its result, because it can read the sites' folders, which a hub cannot."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.synthetic import is_synthetic
+from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.continuation import EARLIER
+from fedward_cli.privacy.account import allowance_of
+from fedward_cli.records import RESULT, Problem, Result, read_result
+from fedward_cli.records.findings import LABELS_CONTRADICTED, RESULT_OUTDATED, WRONG_LABELS_LEARNT
+from fedward_cli.report.findings import write_result
+from fedward_cli.report.findings.labels import contradicted_cases
+from fedward_cli.report.wording import plural
+from fedward_protocol.label_check.evidence import Cause
+from fedward_protocol.label_check.verdicts import NO_FAULT
+from fedward_protocol.plan import Plan
+from fedward_protocol.reasons import RefusedError
+
+
+def has_synthetic_data(job: JobFile) -> bool:
+    """Return whether all sites have only the scans of `fedward phantom`."""
+    return all(map(is_synthetic, job.data_folders().values()))
+
+
+def with_insight(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Result:
+    """Add what the data folders and the trainers' files show to the result of a run that has ended."""
+    sites = result.sites
+    if plan.model.is_built_in:
+        sites = tuple(each.model_copy(update={"validation_fold": _fold(job.data_folder(each.name))}) for each in sites)
+    problems = (*result.problems, *wrong_labels_learnt(result, folder), *_contradicted(result, folder, job, plan))
+    return result.model_copy(update={"sites": sites, "problems": problems})
+
+
+def wrong_labels_learnt(result: Result, folder: Folder) -> Iterator[Problem]:
+    """Yield the faults of labels that were found before a run was continued, and that its last check does not show."""
+    earlier = [read_result(path.parent) for path in folder.out.glob(f"{EARLIER}/rounds-*/{RESULT}")]
+    latest = {site.name: site.label_check.reason for site in result.sites if site.label_check}
+    faults = {}
+    for before in sorted(earlier, key=lambda each: each.rounds_done):
+        for site in before.sites:
+            code = site.label_check.reason if site.label_check and site.rounds else ""
+            if code in tuple(Cause) and code != latest.get(site.name):
+                faults[site.name] = (code, before.rounds_done)
+    for name, (code, rounds) in faults.items():
+        yield Problem(
+            reason=WRONG_LABELS_LEARNT,
+            site=name,
+            round=rounds,
+            detail=f"the first {rounds} of {result.rounds_done} rounds learnt from labels that looked wrong ({code})",
+            remedy="Train on the corrected labels in a new --out.",
+        )
+
+
+def mark_if_outdated(result: Result, folder: Folder, data: Mapping[str, Path]) -> Result:
+    """Record in the result of a completed run which sites' files have been modified since, and return it."""
+    # A researcher's program may write a cache into its data folder while it runs.
+    since = result.started_at if result.is_built_in else result.finished_at or result.started_at
+    problems = [each for each in result.problems if each.reason != RESULT_OUTDATED]
+    for site, root in data.items():
+        if change := _change(root, folder, since.timestamp()):
+            detail = f"{change} since this run, so its model, scores and findings are those of the earlier data"
+            problems.append(Problem(reason=RESULT_OUTDATED, site=site, detail=detail, remedy="Give a new --out."))
+    if tuple(problems) == result.problems:
+        return result
+    return write_result(folder.out, result.model_copy(update={"problems": tuple(problems)}))
+
+
+def _change(root: Path, folder: Folder, since: float) -> str:
+    """Compare the times of files, because reading all scans takes long, and a stored list would name patients."""
+    from fedward_imaging.datasets.files import walk
+
+    files = [path for path in walk(root)[0] if not path.is_relative_to(folder.out)]
+    if count := _count_modified(files, since):
+        return f"{plural(count, 'file')} {'has' if count == 1 else 'have'} been modified"
+    folders = {root, *(parent for path in files for parent in path.parents if parent.is_relative_to(root))}
+    return "files have been moved or removed" if _count_modified(folders, since) else ""
+
+
+def _count_modified(paths: Iterable[Path], since: float) -> int:
+    count = 0
+    for path in paths:
+        with suppress(OSError):  # a broken link
+            count += path.stat().st_ctime > since  # a copy can keep its source's mtime
+    return count
+
+
+def _contradicted(result: Result, folder: Folder, job: JobFile, plan: Plan) -> Iterator[Problem]:
+    """The result is passed on, so it mentions single labels only where a site has no rule against small groups."""
+    for site in result.sites:
+        has_no_common_fault = site.label_check is not None and site.label_check.reason == NO_FAULT
+        may_leave = allowance_of(plan, site.name, job.policies[site.name].spec).min_cases <= 1
+        if has_no_common_fault and may_leave and contradicted_cases(folder, site.name):
+            yield Problem(
+                reason=LABELS_CONTRADICTED,
+                site=site.name,
+                detail="the model firmly contradicts at least one label",
+                remedy="If the label is wrong, correct it and train in a new --out.",
+            )
+
+
+def _fold(root: Path) -> int | None:
+    from fedward_imaging.datasets.description import find_description
+    from fedward_imaging.datasets.files import walk
+
+    try:
+        return find_description(root, walk(root)[0]).fold
+    except (OSError, RefusedError):  # the site's trainer has reported that
+        return None

@@ -1,0 +1,142 @@
+"""A run has one list of findings, which terminal, report, model card and result.json all show."""
+
+import html
+import re
+
+import pytest
+from tests.unit.cli import runs
+
+from fedward_cli.folders.run import Folder
+from fedward_cli.local.insight import wrong_labels_learnt
+from fedward_cli.records import (
+    WARNINGS,
+    DataWarning,
+    LabelVerdict,
+    Mean,
+    Network,
+    PrivacyLoss,
+    Problem,
+    Release,
+    Warnings,
+    read_result,
+    write_record,
+)
+from fedward_cli.report import write_report
+from fedward_cli.report.comparison import Comparison
+from fedward_cli.report.findings import write_result
+from fedward_cli.terminal.summary import achievements, problems
+
+MIRRORED = LabelVerdict(
+    reason="MasksMirrored", detail="They are mirrored. Ask.", statement="They are mirrored.", remedy="Ask."
+)
+POOR = {"dice": Mean(sum=2.4, count=6), "hd95": Mean(sum=6, count=6), "too_large": Mean(sum=3, count=6)}
+
+
+def assert_same_findings(terminal, out):
+    """Check that all outputs have the findings of result.json, in their order and no others, and return them."""
+    findings = read_result(out).findings
+    report = html.unescape((out / "report.html").read_text("utf-8"))
+    card = (out / "model-card.md").read_text("utf-8").replace("\\", "")
+    codes = {terminal: r"(?m) \[(\w+)\]$", report: r'data-finding="(\w+)"', card: r"(?m)^- \*\*\w+\*\* \((\w+)\)"}
+    for text, pattern in codes.items():
+        assert re.findall(pattern, text) == [each.code for each in findings]
+        for finding in findings:
+            assert all(part in text for part in (finding.where, finding.message, finding.remedy))
+    return findings
+
+
+def shown(out, result, records=()):
+    """Return the findings by their codes."""
+    write_result(runs.write(out, result, records), result)
+    write_report(out)
+    return {each.code: each for each in assert_same_findings("\n".join(problems(result, out)), out)}
+
+
+def test_each_fact_is_shown_once_and_the_gravest_first(tmp_path):
+    sites = (
+        *runs.site_results(("north", "east"), 6, traits=("SlicesUndrawn",)),
+        *runs.site_results(("south",), 2, label_check=MIRRORED),
+    )
+    stray = {"code": "StrayPixels", "message": "stray; 2 cases affected", "statement": "stray", "affected": 2}
+    warnings = [DataWarning(sites=(site.name,), **stray) for site in sites]
+    warnings.append(DataWarning(code="MasksMisplaced", sites=("south",), message="misplaced"))
+    write_record(tmp_path / WARNINGS, Warnings(warnings=warnings))
+    changed = Problem(reason="DataChanged", site="south", detail="8 cases have other labels")
+
+    found = shown(tmp_path, runs.result(sites=sites, problems=(changed,), failure=Problem(reason="QuorumLost")))
+
+    assert list(found) == ["QuorumLost", "MasksMirrored", "DataChanged", "RoundClosed", "StrayPixels", "SlicesUndrawn"]
+    assert (found["MasksMirrored"].message, found["MasksMirrored"].remedy) == ("They are mirrored.", "Ask.")
+    assert (len(found["StrayPixels"].sites), found["StrayPixels"].message) == (3, "Stray; 6 cases affected.")
+    assert "2 of 6 rounds" in found["RoundClosed"].message
+
+
+def test_a_sound_run_of_13_sites_has_no_finding_and_a_short_summary(tmp_path):
+    names = tuple(f"site-{number}" for number in range(13))
+    result = runs.result(names, metric="dice")
+
+    assert shown(tmp_path, result, runs.records(names)) == {}
+    assert len(list(achievements(result, tmp_path))) <= 30
+
+
+@pytest.mark.parametrize(
+    ("name", "epsilon", "claim"),
+    [
+        ("svt", 2e6, "no guarantee: ε is too large to protect anyone (ε = 2e+06"),
+        ("percentile", None, "no guarantee"),
+        ("gaussianNoise", 3, "differential privacy with ε = 3, δ = 1e-05"),
+    ],
+)
+def test_a_filter_is_stated_with_its_epsilon_and_as_the_possible_cause_of_a_poor_model(tmp_path, name, epsilon, claim):
+    loss = epsilon and PrivacyLoss(epsilon=epsilon, delta=1e-5)
+    sites = runs.site_results(runs.SITES, 6, metrics=POOR, update_loss=loss, spent_epsilon=9)
+    result = runs.result(sites=sites, segmentation={"regions": ["liver"]})
+
+    found = shown(tmp_path, result, runs.records(release=Release(filters=(name,))))
+
+    assert name in found["UpdatesFiltered"].message
+    assert claim in found["UpdatesFiltered"].message
+    assert name in found["PredictionsTooLarge"].remedy
+    assert "foregroundFraction" not in found["PredictionsTooLarge"].remedy
+
+
+@pytest.mark.parametrize(
+    ("epsilon", "traits", "claim"),
+    [
+        (8, (), "each training patient differential privacy with ε = 8,"),
+        (8, ("PatientsUndeclared",), "each training case differential"),
+        (40, (), "no guarantee"),
+        (None, (), "no guarantee"),
+    ],
+)
+def test_a_private_run_states_the_largest_epsilon_of_its_sites(tmp_path, epsilon, traits, claim):
+    sites = (
+        *runs.site_results(("north",), 6, patient_loss=PrivacyLoss(epsilon=2, delta=1e-5)),
+        *runs.site_results(("south",), 6, patient_loss=PrivacyLoss(epsilon=epsilon, delta=1e-5), traits=traits),
+    )
+    assert claim in shown(tmp_path, runs.result(sites=sites))["PrivateTraining"].message
+    assert "PrivateTraining" not in shown(tmp_path, runs.result(sites=sites, network=Network(runs_foreign_code=True)))
+
+
+def test_rounds_that_learnt_from_since_corrected_masks_are_recorded(tmp_path):
+    before = runs.result(sites=runs.site_results(("south",), 6, label_check=MIRRORED))
+    runs.write(tmp_path / "earlier/rounds-6", before)
+
+    (problem,) = wrong_labels_learnt(runs.result(rounds=9), Folder(tmp_path))
+
+    assert (problem.site, problem.round) == ("south", 6)
+    assert not list(wrong_labels_learnt(before, Folder(tmp_path))), "its own verdict says that"
+
+
+def test_a_model_without_its_local_layers_is_not_offered_for_prediction(tmp_path):
+    result = runs.result(network=Network(has_local_tensors=True), segmentation={"regions": ["wt"]})
+    assert "ModelIncomplete" in shown(tmp_path, result)
+    assert "fedward predict" not in " ".join(achievements(result, tmp_path))
+
+
+@pytest.mark.parametrize("other", [0, 4])
+def test_the_card_names_the_fold_and_a_comparison_warns_of_different_ones(tmp_path, other):
+    for name, fold in (("a", 0), ("b", other)):
+        shown(tmp_path / name, runs.result(sites=runs.site_results(("north",), 6, validation_fold=fold)))
+        assert f"{fold} at north" in (tmp_path / name / "model-card.md").read_text("utf-8")
+    assert ("validationFold" in " ".join(Comparison([tmp_path / "a", tmp_path / "b"]).notes())) == bool(other)
