@@ -12,7 +12,7 @@ from typing import Any
 from fedward_autoconfig.draft import ConfigurationError, Draft, show_names
 from fedward_autoconfig.pool import Pool
 from fedward_protocol.datasets.label_values import matching_labels, paint_regions
-from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN, label_name
 from fedward_protocol.datasets.statistics import LabelStatistics, Statistics
 from fedward_protocol.plan import MOST_METRICS, needed_metrics
 
@@ -33,6 +33,7 @@ def choose_regions(draft: Draft, pool: Pool) -> int:
     else:
         regions = regions or draft.choose("data.regions", _declared(pool), "one for each label that a site has drawn")
         _check_labels(regions, pool)
+        _check_drawn(regions, pool)
         values = _painted_values(regions, pool)
         share_labels = any(_share_labels(regions, site) for site in pool.sites.values())
 
@@ -116,6 +117,16 @@ def brats_regions(sites: Sequence[Statistics]) -> Regions:
 def declares_labels(site: Statistics, regions: Regions) -> bool:
     """Return whether a site declares every label of some regions."""
     return all(_find([name], site) for names in regions.values() for name in names)
+
+
+def _check_drawn(regions: Regions, pool: Pool) -> None:
+    """Refuse a site that could train no region. Where its labels overlap, a drawn one may cover an undrawn one."""
+    for site, statistics in pool.sites.items():
+        is_drawn = {label.name: label.drawn for label in statistics.labels}
+        suffices = any if statistics.overlapping else all
+        members = (matching_labels(names, set(is_drawn)) for names in regions.values())
+        if not any(suffices(is_drawn[name] for name in labels) for labels in members):
+            raise ConfigurationError(f"{site}: {ALL_REGIONS_UNDRAWN}")
 
 
 def _check_labels(regions: Regions, pool: Pool) -> None:

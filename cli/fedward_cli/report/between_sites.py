@@ -19,15 +19,21 @@ _TELLING_HOSPITAL = 0.6
 
 def differences(split: SplitScores, result: Result) -> Iterator[str]:
     """Yield the range of the sites' main score, and how much of it chance explains."""
-    scores = [score for site in split.sites if (score := split.get(site, *split.main))]
+    metric, label = split.main
+    if not label and (lacking := split.labels_lacking()):
+        # Means over different labels differ even where the model is equally good.
+        shared = [each for each in split.labels if not any(each in own for own in lacking.values())]
+        if not shared:
+            return
+        label = shared[0]
+    scores = [score for site in split.sites if (score := split.get(site, metric, label))]
     if len(scores) < 2:
         return
     lowest, *_, highest = sorted(scores, key=lambda score: score.value)
     yield (
-        f"The hospitals' {split.name(*split.main)} ranges from {number(lowest.value, lowest)} ({lowest.site}) to "
+        f"The hospitals' {split.name(metric, label)} ranges from {number(lowest.value, lowest)} ({lowest.site}) to "
         f"{number(highest.value, highest)} ({highest.site})."
     )
-    metric, label = split.main
     labels = split.labels if scores[0].statistic == "mean of classes" else [label]
     found = [
         each

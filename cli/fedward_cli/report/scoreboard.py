@@ -163,6 +163,12 @@ class SplitScores:
             return "no score for single labels: raise evaluation.maxMetrics, unless minCases withholds them"
         return f"no score for {', '.join(missing)}: in no {self.split} case, or in fewer than minCases"
 
+    def labels_lacking(self) -> dict[str, list[str]]:
+        """Return the regions that other sites have scored, for each site that has scored only some of them."""
+        scored = {site: {each for each in self._result.regions if self.get(site, "dice", each)} for site in self.sites}
+        anywhere = {region for own in scored.values() for region in own}
+        return {site: sorted(anywhere - own) for site, own in scored.items() if own and own != anywhere}
+
     def skips_slices(self, site: str) -> bool:
         """Return whether a site has declared that only some of its slices are drawn."""
         return site in self._result.sites_with(Trait.SLICES_UNDRAWN)
@@ -278,6 +284,15 @@ def score_findings(board: list[SplitScores]) -> Iterator[Finding]:
             f"Figures with {wording.APPROXIMATELY} ({', '.join(splits)}) are estimated from groups of scores, because "
             "the sites have not counted at the threshold. Their intervals leave out this error.",
             "See tables/scores.csv for the bound of each.",
+        )
+    if board and (lacking := board[0].labels_lacking()):
+        labels = listed(sorted({board[0].label_name(label) for own in lacking.values() for label in own}))
+        yield Finding(
+            code="LabelsNotShared",
+            severity="note",
+            sites=tuple(lacking),
+            message=f"Scores of {labels} are missing here, so the sites' means may cover different labels.",
+            remedy="Compare the sites label by label.",
         )
     yield from (_note("LabelsUnscored", f"There is {split.unscored}.") for split in board if split.unscored)
 

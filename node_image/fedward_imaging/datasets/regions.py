@@ -64,9 +64,15 @@ def region_codes(
 
 
 def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
-    """Return for each region whether it has a label that the site has not drawn."""
+    """Return for each region whether it has values that only an undrawn label covers."""
     regions = _region_labels(folder.labels, data, may_list=not folder.named_by)
-    return tuple(any(name in folder.undrawn for name in names) for names in regions)
+
+    def is_undrawn(names: Sequence[str]) -> bool:
+        drawn = {value for name in names if name not in folder.undrawn for value in folder.labels[name]}
+        undrawn = [folder.labels[name] for name in names if name in folder.undrawn]
+        return not all(values and drawn.issuperset(values) for values in undrawn)
+
+    return tuple(map(is_undrawn, regions))
 
 
 def used_labels(labels: Labels, data: Data) -> set[str]:

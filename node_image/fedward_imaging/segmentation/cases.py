@@ -30,6 +30,7 @@ from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.cache import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
+from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -161,8 +162,7 @@ def _check_labels(folder: Folder, plan: Plan) -> None:
     """Raise LABEL_CONVENTION if a folder lacks the job's labels."""
     region_codes(folder.labels, plan.data, may_list=not folder.named_by)
     if all(undrawn_regions(folder, plan.data)):
-        detail = "the data set declares all regions of the job as undrawn; leave this site out of the job"
-        raise RefusedError(Reason.LABEL_CONVENTION, detail)
+        raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)
 
 
 def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:

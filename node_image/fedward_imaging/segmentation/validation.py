@@ -27,6 +27,7 @@ from fedward_imaging.segmentation.inference import Segmentation, postprocess, pr
 from fedward_imaging.segmentation.loading import worker_count
 from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.scores import Mask, score_regions
+from fedward_imaging.segmentation.undrawn import with_undrawn_absorbed
 from fedward_imaging.slice_gaps import is_cut_into_slices
 from fedward_protocol.plan import Plan
 from fedward_protocol.profiles import VALIDATION_PROFILE
@@ -180,6 +181,7 @@ def score_segmentation(
     Each region is also added to `excess`.
     """
     names = region_names(plan.data)
+    found = with_undrawn_absorbed(found, truth, parts)
 
     def masks() -> Iterator[tuple[str, Mask, Mask]]:
         for index, membership in enumerate(parts.T):

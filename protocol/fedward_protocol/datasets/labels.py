@@ -6,6 +6,11 @@ import re
 import unicodedata
 from functools import lru_cache
 
+ALL_REGIONS_UNDRAWN = (
+    "every region of the job has a label that the data set declares as undrawn. If a drawn label includes the undrawn "
+    'one, give it both values in dataset.json, such as "labels": {"liver": [1, 2], "tumour": 2}; otherwise leave this '
+    "site out of the job"
+)
 _LABELS = {
     "peritumoural oedema": "oedema",
     "non enhancing tumour": "core",

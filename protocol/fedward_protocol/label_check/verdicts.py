@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
-from statistics import median
+from statistics import fmean, median
 
 from fedward_protocol.label_check.evidence import Cause, Estimate, Evidence
 from fedward_protocol.label_check.schedule import is_private
@@ -146,10 +146,10 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
     if has_learnt(own) and (verdict := _other_size(own, peers)):
         return verdict
     shown = _show(own.agreement.mean, own)
-    others = [each.agreement for each in peers.values() if each.agreement]
-    if _is_most([_exceeds(other, own.agreement, _LEAST_SHORTFALL) for other in others]):
-        usual = median(each.mean for each in others)
-        compared = f"{shown}, against {_show(usual, own)} at other sites"
+    pairs = [pair for peer in peers.values() if (pair := _on_shared_labels(own, peer))]
+    if _is_most([_exceeds(there, here, _LEAST_SHORTFALL) for here, there in pairs]):
+        usual = median(there.mean for _, there in pairs)
+        compared = f"{_show(median(here.mean for here, _ in pairs), own)}, against {_show(usual, own)} at other sites"
         if own.confident_agreement and own.confident_agreement.mean >= usual:
             cause = "where it is confident it agrees with the labels, so the scans are the likelier cause"
             question = "Ask the hospital how its scanners and patients differ, and to look at labels.html."
@@ -160,10 +160,26 @@ def _verdict(own: Evidence, peers: Mapping[str, Evidence], plan: Plan) -> Verdic
     if not has_learnt(own):
         doubt = "Either it has learnt too little, or many labels are wrong; Fedward cannot tell which."
         return Verdict(MODEL_TOO_WEAK, f"The model fits the labels too poorly to judge them ({shown}). {doubt}", _LOOK)
-    limit = "Single labels may still be wrong." if peers else NOT_COMPARED
+    limit = "Single labels may still be wrong." if pairs else NOT_COMPARED
     return Verdict(
-        NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}", is_compared=bool(peers)
+        NO_FAULT, f"No fault was found that many of its labels share ({shown}). {limit}", is_compared=bool(pairs)
     )
+
+
+def _on_shared_labels(own: Evidence, peer: Evidence) -> tuple[Estimate, Estimate] | None:
+    """Return the agreements of two sites on the labels that both have; None if they share none."""
+    if own.agreement is None or peer.agreement is None:
+        return None
+    if own.by_label.keys() == peer.by_label.keys():
+        return own.agreement, peer.agreement
+    shared = sorted(own.by_label.keys() & peer.by_label.keys())
+    return (_mean_of(own, shared), _mean_of(peer, shared)) if shared else None
+
+
+def _mean_of(evidence: Evidence, labels: Sequence[str]) -> Estimate:
+    """The labels are of the same patients, so their errors need not cancel."""
+    estimates = [evidence.by_label[label] for label in labels]
+    return Estimate(fmean(each.mean for each in estimates), fmean(each.error for each in estimates))
 
 
 def _poor_label(own: Evidence, peers: Mapping[str, Evidence]) -> Verdict | None:

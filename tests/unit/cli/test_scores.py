@@ -289,6 +289,15 @@ def test_the_report_says_how_much_the_sites_differ(tmp_path):
         assert f"beyond chance, is {100 * share:.0f} %" in text
 
 
+def test_sites_that_draw_different_labels_are_compared_on_a_shared_one(tmp_path):
+    organ = [0.8, 0.9, 1.0]
+    north = per_case(dice=[0.4, 0.45, 0.5], dice_organ=organ, dice_cyst=[0, 0, 0])
+    data = {"dataset": "scans", "regions": {"organ": ["organ"], "cyst": ["cyst"]}}
+    ended(tmp_path, {"north": north, "south": per_case(dice=organ, dice_organ=organ)}, model={"network": {}}, data=data)
+    for text in texts(tmp_path)[1:]:
+        assert "beyond chance, is 0 %" in text
+
+
 def test_a_site_without_sums_stays_in_the_mean(tmp_path):
     overall = ended(tmp_path, {"new": per_case(dice=[0.7, 0.8, 0.9]), "old": plain(dice=0.4)}).scores[0]
     assert (overall.statistic, overall.value, overall.low) == ("mean of sites", pytest.approx(0.6), None)

@@ -23,6 +23,10 @@ def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
     )
 
 
+def drawing(**dice):
+    return site(sum(dice.values()) / len(dice), by_label={name: Estimate(each, 0.02) for name, each in dice.items()})
+
+
 @pytest.mark.parametrize(
     ("sites", "codes"),
     [
@@ -41,6 +45,9 @@ def site(dice=0.8, size=1.0, error=0.02, confident=None, **more):
         ([site(by_label={"et": Estimate(dice, 0.02)}) for dice in (0.8, 0.1)], [SOUND, "DisagreementUnexplained"]),
         ([site(0.4, cause=Cause.SWAPPED)] * 2, ["ModelTooWeak"] * 2),
         ([site(), site(0.4, cause=Cause.SWAPPED)], [SOUND, "LabelsSwapped"]),
+        ([drawing(organ=1, lesion=0.1), drawing(organ=1)], [SOUND, SOUND]),
+        ([drawing(lesion=0.6), drawing(organ=1)], [SOUND, SOUND]),
+        ([drawing(organ=1, lesion=0.2), drawing(organ=0.6)], [SOUND, "DisagreementUnexplained"]),
         ([Evidence()], ["LabelsNotReported"]),
     ],
 )

@@ -71,6 +71,7 @@ class Comparison:
         confidence: the Dice that the model expects of its prediction.
         trials: the outcome of each repair that is possible for this case.
         skips_slices: whether the mask has empty slices between drawn ones.
+        taken_for: for each drawn region that the model finds at all, the region that it takes it for.
     """
 
     drawn: Floats
@@ -79,6 +80,7 @@ class Comparison:
     confidence: Floats
     trials: dict[Repair, Trial]
     skips_slices: bool
+    taken_for: dict[int, int]
 
     @property
     def present(self) -> NDArray[np.intp]:
@@ -106,7 +108,15 @@ def compare(
     for repair, after, is_changed in overlaps.swaps():
         trials[repair] = _trial(dice, after, is_changed)
     has_gaps = has_skipped_slices((parts == INSIDE).any(axis=1)[truth], (parts == UNKNOWN).all(axis=1)[truth])
-    return Comparison(overlaps.drawn, overlaps.predicted, dice, np.nan_to_num(confidence), trials, has_gaps)
+    return Comparison(
+        overlaps.drawn,
+        overlaps.predicted,
+        dice,
+        np.nan_to_num(confidence),
+        trials,
+        has_gaps,
+        overlaps.regions_taken_for(),
+    )
 
 
 class _Overlaps:
@@ -146,10 +156,7 @@ class _Overlaps:
     def swaps(self) -> Iterator[tuple[Repair, Floats, NDArray[np.bool_]]]:
         """Let each part change places with the one that the model takes it for; yield the Dice and what has changed."""
         table = self.table(None)
-        taken_for = {}
-        for part in self._points:
-            distances = np.abs(self._inside[self._labelled] - table[part] / self._sizes[part]).sum(axis=1)
-            taken_for[part] = self._labelled[int(distances.argmin())]
+        taken_for = self._parts_taken_for(table)
         for part, other in taken_for.items():
             if taken_for.get(other, part) != part:
                 continue  # a model that gives both the same label has not learnt to tell them apart
@@ -158,6 +165,19 @@ class _Overlaps:
                 inside = self._inside.copy()
                 inside[[part, other]] = inside[[other, part]]
                 yield Repair(Cause.SWAPPED, swapped=regions), self.dice(table, inside), inside[part] != inside[other]
+
+    def regions_taken_for(self) -> dict[int, int]:
+        """Return the region that the model takes each drawn one for, unless it misses that altogether."""
+        table = self.table(None)
+        pairs = ((part, other) for part, other in self._parts_taken_for(table).items() if table[part].any())
+        return {self._narrowest_region(part): self._narrowest_region(other) for part, other in pairs}
+
+    def _parts_taken_for(self, table: Floats) -> dict[int, int]:
+        taken_for = {}
+        for part in self._points:
+            distances = np.abs(self._inside[self._labelled] - table[part] / self._sizes[part]).sum(axis=1)
+            taken_for[part] = self._labelled[int(distances.argmin())]
+        return taken_for
 
     def _narrowest_region(self, part: int) -> int:
         """Return the region after which a part is named, where regions contain each other."""

@@ -25,6 +25,7 @@ from fedward_imaging.segmentation.label_check.whole_site import site_evidence
 from fedward_imaging.segmentation.loading import worker_count
 from fedward_imaging.segmentation.overlap import Work, overlapped
 from fedward_imaging.segmentation.slice_network import SliceNetwork
+from fedward_imaging.segmentation.undrawn import with_undrawn_absorbed
 from fedward_imaging.slice_gaps import slicing_axis
 from fedward_protocol.label_check.evidence import Evidence
 from fedward_protocol.plan import Plan
@@ -65,6 +66,7 @@ def _compare_case(
     truth = original_parts(case)
     parts = case["parts"].numpy()
     confidence = list(found.confidences(names).values())
+    found = with_undrawn_absorbed(found, truth, parts)
     comparison = compare(truth, parts, found, case["origin"].spacing, confidence)
 
     region = int(region_doubts(comparison).argmax())

@@ -65,6 +65,8 @@ def _with_cause(evidence: Evidence, patients: Sequence[Patient], names: Sequence
         return replace(evidence, cause=Cause.SKIPPED, cause_patients=skipping)
     most_gain = 0.0
     for repair in dict.fromkeys(repair for cases in patients for each in cases for repair in each.trials):
+        if repair.cause is Cause.SWAPPED and not _is_mutual(patients, *repair.swapped):
+            continue
         trials = [trial for cases in patients if (trial := _mean_trial(cases, repair))]
         helped = _helped(repair, trials)
         gain = sum(each.gain * each.regions for each in trials)
@@ -73,6 +75,20 @@ def _with_cause(evidence: Evidence, patients: Sequence[Patient], names: Sequence
             swapped = tuple(names[region] for region in repair.swapped)
             evidence = replace(evidence, cause=repair.cause, cause_patients=helped, swapped=swapped)
     return evidence
+
+
+def _is_mutual(patients: Sequence[Patient], first: int, second: int) -> bool:
+    """Return whether the model takes each of two regions for the other, each in enough patients.
+
+    A model that merely prefers one region confuses them in one direction. A swap then helps every patient who lacks
+    that region, and a small site can have many of them by chance.
+    """
+    for drawn, other in ((first, second), (second, first)):
+        readings = [{each.taken_for[drawn] for each in cases if drawn in each.taken_for} for cases in patients]
+        confused = sum(other in own for own in readings)
+        if confused < max(FEWEST_PATIENTS, _LEAST_SHARE * sum(map(bool, readings))):
+            return False
+    return True
 
 
 def _mean_trial(cases: Patient, repair: Repair) -> Trial | None:

@@ -68,6 +68,12 @@ def test_totalsegmentators_table_decides_the_split(organs):
     assert (split.training, split.validation) == (list(NAMES[2:]), ["case0"])
 
 
+def test_a_region_is_drawn_if_a_drawn_label_covers_its_undrawn_one(tmp_path):
+    data = Data(dataset="site", regions={"liver": ("liver", "tumour"), "tumour": ("tumour",)})
+    root = nnunet(tmp_path, labels={"liver": [1, 2], "tumour": 2}, undrawn=["tumour"])
+    assert undrawn_regions(find_cases(root), data) == (False, True)
+
+
 def test_a_region_is_undrawn_if_one_of_its_labels_is(tmp_path):
     data = Data(dataset="site", regions={"whole": ("liver", "tumour"), "liver": ("liver",)})
     assert undrawn_regions(find_cases(nnunet(tmp_path, undrawn=["Tumor"])), data) == (False, True)

@@ -13,6 +13,7 @@ from fedward_imaging.segmentation.label_check.comparison import compare
 from fedward_imaging.segmentation.label_check.masks import check_masks
 from fedward_imaging.segmentation.label_check.single_case import doubt_of, note_of
 from fedward_imaging.segmentation.label_check.whole_site import site_evidence
+from fedward_imaging.segmentation.validation import score_segmentation
 
 pytestmark = pytest.mark.torch
 
@@ -87,6 +88,30 @@ def test_ignored_slices_undrawn_regions_and_healthy_patients_raise_no_doubt():
 def test_a_model_that_gives_everything_one_label_suggests_no_swap():
     found = compared(anatomy(0), 2 * (anatomy(0) > 0), NESTED)
     assert "LabelsSwapped" not in {repair.cause for repair in found.trials}
+
+
+@pytest.mark.parametrize(("second_taken_for", "cause"), [(2, None), (1, "LabelsSwapped")])
+def test_where_each_patient_has_one_label_a_swap_must_show_in_both_directions(second_taken_for, cause):
+    lesion = (anatomy(0) == 1).astype(np.uint8)
+    patients = [[compared(lesion, 2 * lesion)], [compared(2 * lesion, second_taken_for * lesion)]] * 5
+    assert site_evidence(patients, NAMES).cause == cause
+
+
+@pytest.mark.parametrize(
+    ("piece", "dice"),
+    [(np.s_[4:10, 4:10], 1), (np.s_[2:7, 4:10], 1), (np.s_[2:7, 2:12], 2 / 3), (np.s_[2:12, 2:12], 0)],
+)
+def test_an_undrawn_label_is_no_missed_organ_if_it_is_predicted_within_that_organ(piece, dice):
+    truth = np.zeros((16, 16, 1), np.uint8)
+    truth[2:12, 2:12] = 1
+    predicted = truth.copy()
+    predicted[piece] = 2
+    parts = np.array([[0, UNKNOWN], [1, UNKNOWN]], np.uint8)
+
+    scores = score_segmentation(Segmentation(predicted[None], is_exclusive=True), truth, parts, (1, 1, 1), a_plan())
+
+    assert scores["dice_liver"] == pytest.approx(dice)
+    assert (predicted[piece] == 2).all()
 
 
 def test_a_model_that_only_knows_the_usual_place_accuses_no_site():

@@ -77,6 +77,14 @@ def test_a_label_is_a_region_if_any_site_has_drawn_it():
     assert list(plan_for(undrawn, site(cases=3)).data.regions) == ["liver", "tumour"]
 
 
+def test_a_site_that_could_train_no_region_is_refused_unless_its_organ_may_cover_the_lesion():
+    undrawn = site(labels=["liver", LabelStatistics(name="tumour", value=2, drawn=False)])
+    data = {"regions": {"liver": ["liver", "tumour"], "tumour": ["tumour"]}}
+    with pytest.raises(ConfigurationError, match="give it both values"):
+        plan_for(undrawn, site(), data=data)
+    assert plan_for(undrawn.model_copy(update={"overlapping": True}), site(), data=data)
+
+
 @pytest.mark.parametrize(("regions", "metrics"), [(30, None), (31, 65), (512, 1027)])
 def test_every_region_has_room_for_its_metrics(regions, metrics):
     assert plan_for(site(labels=map(str, range(regions)))).evaluation.max_metrics == metrics
