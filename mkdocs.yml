@@ -76,6 +76,7 @@ nav:
       - Python API: reference/python.md
       - Layouts and dataset.json: reference/data-sets.md
       - Warnings of the data check: reference/data-warnings.md
+      - Findings of a run: reference/findings.md
       - DICOM series: reference/dicom-series.md
       - Configuration rules: reference/configuration-rules.md
       - Segmentation: reference/segmentation.md

@@ -85,11 +85,6 @@ class SplitScores:
             f"{selected}; the {_value(shown)} here counts each {unit} once."
         )
 
-    @property
-    def direction(self) -> int:
-        """1 if higher values of the main metric are better, -1 if lower ones are, and 0 if that is unknown."""
-        return self._result.direction_of(self.main[0])
-
     def worst(self, metric: str, label: str = "") -> Score | None:
         """Return the score of the worst-served site, if there are several and the metric has a known direction."""
         scores = [score for site in self.sites if (score := self.get(site, metric, label))]

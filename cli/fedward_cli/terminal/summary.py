@@ -141,15 +141,16 @@ def _result(split: SplitScores, result: Result) -> Iterator[str]:
 
 
 def _by_label(split: SplitScores, result: Result) -> str:
-    """Return the main metric of each label. Of many labels, the worst are shown."""
-    found = [score for label in split.labels if (score := split.get("", split.main[0], label))]
-    if len(found) < 2 and len(result.regions) < 2:
+    """Return one score for each label. Of many labels, the worst are shown."""
+    metric = result.task.default_metric if result.task else split.main[0]
+    found = [score for label in split.labels if (score := split.get("", metric, label))]
+    if not found or len(result.regions) == 1:
         return ""
     if len(found) > _MOST_LABELS:
-        found.sort(key=lambda score: split.direction * score.value)
+        found.sort(key=lambda score: result.direction_of(metric) * score.value)
     without_intervals = (score.model_copy(update={"low": None, "high": None}) for score in found)
     parts = (f"{split.label_name(score.label)} {wording.figure(score)}" for score in without_intervals)
-    return listed(parts, _MOST_LABELS, "; ")
+    return f"{split.name(metric)} of {listed(parts, _MOST_LABELS, '; ')}"
 
 
 def _gain(split: SplitScores, gain: Score) -> str:
@@ -166,7 +167,7 @@ def _pages(finding: Finding, folder: Path) -> Iterator[str]:
 
 
 def _spaced(table: Table) -> list[str]:
-    return ["", *_first_rows(table)] if table else []
+    return ["", *_first_rows(table)] if len(table.header) > 1 else []
 
 
 def _first_rows(table: Table) -> list[str]:

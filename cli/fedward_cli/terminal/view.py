@@ -38,8 +38,8 @@ _FEW_ROUNDS = 30
 """Each round of such a job gets a line; of a longer job, each tenth of its rounds."""
 _QUIET_S = 60.0
 """After so long without a line, any progress gets one."""
-_OTHER_LINES = 8
-"""The lines beside the sites' rows: bar and tally, which may both wrap, the curve, the heading and the cursor."""
+_OTHER_LINES = 6
+"""The lines beside the sites' rows: bar and tally, which may both wrap, the heading and the cursor."""
 
 
 class View:
@@ -154,7 +154,8 @@ class LiveTable(View):
         summary = printable(_summary(progress, self._remaining.update(progress, time.monotonic())))
         self._rounds.update(self._bar, description=summary, total=progress.rounds or 1, completed=done)
         table = Table("site", "state", progress.metric, "", box=None, padding=(0, 2, 0, 0))
-        shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES)
+        curve = self._latest_scores(progress)
+        shown, others = _fit(progress.sites, self._console.height - _OTHER_LINES - len(curve))
         for site in shown:
             fraction = f" {site.fraction:.0%}" if site.stage and site.fraction else ""
             state = _STAGES.get(site.stage, _STATES.get(site.state, site.state)) + fraction
@@ -162,9 +163,7 @@ class LiveTable(View):
             table.add_row(
                 site.name, Text(state, _STYLES.get(site.state, "")), value, Text(_why(site), no_wrap=bool(others))
             )
-        self._live.update(
-            Group(self._rounds, *self._latest_scores(progress), table, *([_tally(others)] if others else []))
-        )
+        self._live.update(Group(self._rounds, *curve, table, *([_tally(others)] if others else [])))
         self._live.start()
         for line in self._labels.news(progress):
             self.say(line)

@@ -177,9 +177,11 @@ def test_each_score_is_exact_or_within_its_stated_error(tmp_path, min_cases, cas
     cleared, mistaken, missed, found = metrics.confusion_matrix(
         labels, probabilities >= run.thresholds["malignant"]
     ).flat
-    for text in texts(tmp_path):
+    summary, *pages = texts(tmp_path)
+    assert [("off by at most" in text) for text in pages] == [min_cases > 1] * 2
+    for text in (summary, *pages):
         assert f"malignant {found} {missed} benign {mistaken} {cleared}" in text
-        assert ("≈" in text) == ("off by at most" in text) == (min_cases > 1)
+        assert ("≈" in text) == (min_cases > 1)
         assert "recognise the hospital instead" not in text
     by_site = [expected(run, "validation", site, "accuracy") for site in sites]
     assert min_cases > 1 or read_result(tmp_path).metrics["accuracy"] == pytest.approx(np.mean(by_site))
