@@ -166,7 +166,16 @@ class Agent:
     async def _start_program(self) -> Cases:
         if self._cohort is not None:
             await self._retry(self._cohort.fetch)
-        cases = await self._program.start()
+        return await self._read_data()
+
+    async def _read_data(self) -> Cases:
+        """Start the program, and report the cohort that it finds."""
+        try:
+            cases = await self._program.start()
+        except RefusedError:
+            if self._cohort is not None:
+                await self._retry(self._cohort.abandon)
+            raise
         if self._cohort is not None:
             await self._retry(self._cohort.report)
         return cases
@@ -381,8 +390,7 @@ class Agent:
         if self._cohort is not None and await self._cohort.has_new_opt_outs():
             _log.info("the opt-outs have changed, so the program reads the data again")
             await self._program.close(finished=False)
-            await self._program.start()
-            await self._retry(self._cohort.report)
+            await self._read_data()
         result = await self._program.run(task, report)
         if self._cohort is not None:
             await self._retry(self._cohort.report)

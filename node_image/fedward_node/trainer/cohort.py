@@ -13,9 +13,9 @@ from pathlib import Path
 
 import grpc
 
-from fedward_node.trainer.erasure import copies_of_results
+from fedward_node.trainer.erasure import copies_at_rest, copies_of_results
 from fedward_node.trainer.session import GatewayClient
-from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id
+from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, key_id, pseudonym
 from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.datasets.erasure import Selection
 from fedward_protocol.datasets.opt_outs import OptOuts, read_opt_outs
@@ -103,6 +103,18 @@ class CohortKeeper:
         _log.warning("the opt-outs have changed since the last task, so no scores of single cases are kept")
         cohort = self._folder.read_fixed()
         await asyncio.to_thread(self._erase, cohort, {member.patient for member in cohort.members})
+
+    async def abandon(self, token: bytes) -> None:
+        """Erase those who have opted out when the program has refused the data, as after a site's last withdrawal."""
+        if not self._folder.read_fixed().members:  # a start that fails must not fix the cohort
+            return
+        await self.report(token)
+        key, cohort = self._folder.key.read_bytes(), self._folder.read_fixed()
+        # If all scans are deleted, the program ends before it reads the opt-outs.
+        listed = {pseudonym(key, line.name) for line in self._opt_outs.lines}
+        if patients := cohort.patients_with(listed | cohort.departed()):
+            for copy in copies_at_rest(self._state, Selection(key, cohort, patients)):
+                await asyncio.to_thread(copy.erase)
 
     async def has_new_opt_outs(self) -> bool:
         """Return whether the program has to read the data again.

@@ -120,7 +120,9 @@ class Enrolment:
         allowed = [not is_excluded for is_excluded in self._excluded(candidates)]
         if not cohort.members:
             return allowed
-        matched = self._match(self._with_departures(cohort.members, candidates), candidates)
+        members = self._with_departures(cohort.members, candidates)
+        self._report_departures(Cohort(key_id(self._key), members))
+        matched = self._match(members, candidates)
         pairs = zip(matched, allowed, strict=True)
         return [member is not None and not member.has_left and is_allowed for member, is_allowed in pairs]
 
@@ -140,9 +142,20 @@ class Enrolment:
             _log.warning("%s", note)
         for objection in Matches(self._unsettled(members)).objections():
             _log.warning("%s. %s", objection.message, objection.remedy)
+        self._report(found)
+        return parts
+
+    def _report(self, found: Cohort) -> None:
         if self._folder is not None and os.environ.get("RANK", "0") == "0":
             write_file(self._folder.found, found.to_json())
-        return parts
+
+    def _report_departures(self, cohort: Cohort) -> None:
+        """Report new departures at once, because a data set with too few patients is refused before `place`."""
+        if self._folder is not None and cohort.departed():
+            path = self._folder.found
+            known = Cohort.parse(path.read_bytes()) if path.exists() else self._fixed()
+            if cohort.departed() - known.departed():
+                self._report(cohort)
 
     def _fixed(self) -> Cohort:
         return self._folder.read_fixed() if self._folder else Cohort()

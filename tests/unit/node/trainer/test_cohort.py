@@ -56,7 +56,11 @@ def start(site, data, tmp_path, monkeypatch):
             await keeper.fetch(envelope)
             with monkeypatch.context() as patch:
                 patch.setenv(VARIABLE, str(CohortFolder.of_trainer(state).path))
-                split = split_of(data, seed, is_external=is_external)
+                try:
+                    split = split_of(data, seed, is_external=is_external)
+                except RefusedError:
+                    await keeper.abandon(envelope)
+                    raise
             await keeper.report(envelope)
         return split
 
@@ -102,6 +106,21 @@ async def test_a_patient_who_opts_out_does_not_return(site, data, start):
 
     (data / "opt-out.txt").unlink()
     assert await start() == without(first, *leaving)
+
+
+@pytest.mark.parametrize("are_deleted", [False, True])
+async def test_the_last_patients_of_a_site_are_erased_too(site, data, start, tmp_path, are_deleted):
+    await start()
+    page = tmp_path / "pod-1/labels.html"
+    page.parent.mkdir()
+    page.write_text(NAMES[0])
+    (data / "opt-out.txt").write_text("\n".join(NAMES[:15]))
+    for path in list(data.glob("*/*.nii.gz")) if are_deleted else ():
+        path.unlink()
+    with pytest.raises(RefusedError):
+        await start()
+    assert not page.exists()
+    assert are_deleted or site.audit.of("cohort")[-1]["left"] == 15
 
 
 @pytest.mark.parametrize(
