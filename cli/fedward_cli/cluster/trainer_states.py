@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fedward_cli.cluster.approvals import SITE_JOBS
 from fedward_cli.cluster.kubectl import Object, kubectl, listed, within
 from fedward_operator import conditions, naming, reasons
+from fedward_protocol.plan import Plan
 
 _KINDS = "jobs.batch,persistentvolumeclaims"
 _DELETED_WITHIN = "180s"
@@ -21,6 +22,7 @@ class TrainerState:
     Attributes:
         job: the namespace and name at the hub.
         has_ended: the job has completed, failed or been declined here, so no trainer needs the state.
+        can_start_afresh: no trainer runs, and the state has no local layers, which nothing could restore.
     """
 
     site_job: str
@@ -28,6 +30,7 @@ class TrainerState:
     job_uid: str
     dataset: str
     has_ended: bool
+    can_start_afresh: bool = False
 
     def delete(self, namespace: str | None) -> None:
         """Delete the claim and the trainers' Jobs, and wait until they are gone."""
@@ -52,15 +55,33 @@ def trainer_states(namespace: str | None) -> Iterator[TrainerState]:
     """Yield the states that are left at a site."""
     objects = listed(kubectl, _KINDS, "-l", naming.LABEL_SITE_JOB, *within(namespace))
     owners = {each["metadata"]["labels"][naming.LABEL_SITE_JOB] for each in objects}
+    trainers = {
+        each["metadata"]["labels"][naming.LABEL_SITE_JOB]
+        for each in objects
+        if each.get("kind") != "PersistentVolumeClaim"
+    }
     for found in listed(kubectl, SITE_JOBS, *within(namespace)):
         name, job = found["metadata"]["name"], found["spec"]["job"]
         recorded = (found.get("status") or {}).get("conditions") or ()
         is_refused = _verdict(found) in (reasons.DECLINED, reasons.TERMS_ENDED)
         has_ended = conditions.find_outcome(recorded) is not None or is_refused
         if name in owners:
+            can_start_afresh = not has_ended and name not in trainers and not _may_have_local_layers(found)
             yield TrainerState(
-                name, f"{job['namespace']}/{job['name']}", job["uid"], found["spec"]["dataset"], has_ended
+                name,
+                f"{job['namespace']}/{job['name']}",
+                job["uid"],
+                found["spec"]["dataset"],
+                has_ended,
+                can_start_afresh,
             )
+
+
+def _may_have_local_layers(site_job: Object) -> bool:
+    try:
+        return bool(Plan.parse(site_job["spec"]["plan"].encode()).model.local)
+    except ValueError:  # the plan of a later release
+        return True
 
 
 def _verdict(site_job: Object) -> str | None:

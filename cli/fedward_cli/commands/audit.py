@@ -86,6 +86,14 @@ def patient(
         list[str] | None,
         typer.Option(metavar="NAME", help="The data set, or a run's site, if several have that name. Repeatable."),
     ] = None,
+    import_state: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="DIR",
+            help="The --state of DICOM imports, if not the default. Without --namespace or --from, "
+            "only this is searched.",
+        ),
+    ] = None,
 ) -> None:
     """List the jobs and models that have used a patient, and the copies that Fedward holds of their data.
 
@@ -95,10 +103,14 @@ def patient(
 
     if source is not None and namespace is not None:
         raise InputError("--from and --namespace both name the site; give one of them")
+    imports = patients.import_states(import_state)
     if source is not None:
         answer = patients.search_run(name, source, erase=erase, only=only or ())
+    elif import_state is not None and namespace is None:
+        answer = patients.Answer(["Jobs are not searched; for those, add --namespace or --from."])
     else:
         answer = patients.search_hospital(name, namespace, erase=erase, only=only or ())
+    patients.search_imports(name, imports, answer, erase=erase, is_partial=bool(only))
     typer.echo("\n".join(answer.text(is_erased=erase)))
     if erase and (answer.obstacles or not answer.is_known):
         raise typer.Exit(FAILED)

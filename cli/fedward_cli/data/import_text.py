@@ -107,7 +107,8 @@ def _targets(report: Report) -> Iterator[str]:
 def _totals(report: Report) -> str:
     if report.classes and not report.labelled:
         return f"{report.unlabelled} cases of {report.patients} patients"
-    return f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
+    totals = f"{report.labelled} labelled and {report.unlabelled} unlabelled cases of {report.patients} patients"
+    return f"{totals}, {report.automatic} with labels that a program made" if report.automatic else totals
 
 
 def _left_out(report: Report) -> Iterator[str]:

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import typer
+
 from fedward_cli.data.import_text import draft_text, import_text, refusal_lines
 from fedward_cli.data.options import wanted_targets
 from fedward_cli.data.pacs_files import read_studies, read_token
@@ -20,7 +22,7 @@ from fedward_imaging.importing.classes import HospitalTable, read_hospital_table
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.run import import_dicom, preview
 from fedward_imaging.importing.sources import export_of, list_sources
-from fedward_imaging.importing.state import check_places, default_state
+from fedward_imaging.importing.state import DOWNLOADS, check_places, default_state
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +74,7 @@ def run_import(
         raise InputError("\n".join([str(error), *refusal_lines(report)])) from None
     except sqlite3.DatabaseError as error:
         raise InputError(f"{error}; free space in {state} and in TMPDIR, or restore the state") from None
-    has_cases = report.changes.total() > report.changes["removed"]
+    has_cases = report.changes.total() > report.changes["removed"] or report.withdrawn > 0
     return import_text(report, out), has_cases and not report.problems.places
 
 
@@ -108,4 +110,6 @@ def _sources(origin: Origin, state: Path, report: Report, progress: Progress) ->
 
     token = partial(read_token, origin.token_file) if origin.token_file else None
     pacs = Pacs(origin.source, token, origin.ca_file, origin.retries)
-    return pacs.download(read_studies(origin.studies), state.absolute() / "downloads", report, progress)
+    if pacs.exposes_password:
+        typer.echo("warning: the password from .netrc and the scans travel unencrypted; use an https address", err=True)
+    return pacs.download(read_studies(origin.studies), state.absolute() / DOWNLOADS, report, progress)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import nullcontext
 from dataclasses import dataclass, field
@@ -16,6 +17,9 @@ from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.erasure import SiteFiles
+from fedward_imaging.importing.erasure import copies_in, state_folders
+from fedward_imaging.importing.report import CannotImportError
+from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
 from fedward_node.gateway.records import uses_of
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
 from fedward_protocol.datasets.erasure import Cause
@@ -26,7 +30,6 @@ _CAVEAT = "Spell the name exactly as in the data set. Jobs without a cohort may 
 _AFTER_ERASURE = (
     "The list of jobs above stays, under a pseudonym. Trained models and the data set itself are not changed.",
     f"List the patient in the data set's {OPT_OUT_FILE}, or the next job uses them again.",
-    "A DICOM import keeps their real name until you delete their scans from export and data set, and import again.",
 )
 
 
@@ -102,22 +105,28 @@ def search_hospital(name: str, namespace: str | None, *, erase: bool = False, on
     suspected = [state for state in without_cohort if state.dataset in datasets]
     # The gateway also lists the jobs that could not use the patient's scans: their logs name the cases.
     states = [state for state in all_states if state.job_uid in found["jobs"] or state in suspected]
-    ended = [state for state in states if state.has_ended]
+    # Without a cohort, a paused trainer would only read the patient again.
+    idle = [state for state in states if state.has_ended or (state.can_start_afresh and state not in suspected)]
     if erase:
         user = user_name(kubectl)
-        for state in ended:
+        for state in idle:
             state.delete(namespace)
-        deleted = [f"--volume={state.job_uid}" for state in ended]
-        deleted += [f"--job={state.dataset}/{state.job}/{state.job_uid}" for state in ended]
+        deleted = [f"--volume={state.job_uid}" for state in idle]
+        deleted += [f"--job={state.dataset}/{state.job}/{state.job_uid}" for state in idle]
         found = ask_for_copies("--erase", f"--by={user}", *deleted)
     answer.add_copies(_by_folder((PurePath("gateway", path), what) for path, what in found["copies"]), are_erased=erase)
-    volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in ended)
+    volumes = (f"the trainer's volume and log of {state.job}, whole, with any local layers" for state in idle)
     answer.add_copies(volumes, are_erased=erase)
+    answer.lines += [
+        f"{state.job} is paused. List the patient in {OPT_OUT_FILE} before it goes on, or it reads them again."
+        for state in idle
+        if not state.has_ended
+    ]
     departed = {use.record.job.uid for use in uses if use.has_left}
     answer.obstacles += [
         _still_running(state, has_cohort=state not in suspected, has_left=state.job_uid in departed)
         for state in states
-        if not state.has_ended
+        if state not in idle
     ]
     unmatched = datasets.intersection(found["cohorts"].values()) - with_patient
     answer.obstacles += [
@@ -181,6 +190,47 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             if may_have_read and (unsearched := files.of_own_program()):
                 answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
     return answer
+
+
+def import_states(given: Path | None) -> list[Path]:
+    """Return the folders in which DICOM imports keep real names, by default those of this user.
+
+    Raises:
+        InputError: the given folder has none.
+    """
+    folders = state_folders((given or default_state()).resolve())
+    if given and not folders:
+        raise InputError(f"--import-state {given}: has no import; name the --state folder of `fedward data import`")
+    return folders
+
+
+def search_imports(name: str, folders: Collection[Path], answer: Answer, *, erase: bool, is_partial: bool) -> None:
+    """Add what DICOM imports hold of a patient, who with `is_partial` withdraws from only some data sets."""
+    patient = name.partition("_")[0]
+    if not PSEUDONYM.fullmatch(patient):
+        return
+    obstacles = len(answer.obstacles)
+    holders = {folder: lines for folder in folders if (lines := _in_import(folder, patient, answer, erase=False))}
+    if not holders and len(answer.obstacles) == obstacles:
+        answer.lines.append("No import here has their real name. Name any other import's state with --import-state.")
+    if erase and is_partial and len(holders) > 1:
+        answer.obstacles.append("several imports have their real name; give the folder of one as --import-state")
+        erase = False
+    for folder, lines in holders.items():
+        answer.lines.append(f"the DICOM import {folder}:")
+        answer.add_copies(_in_import(folder, patient, answer, erase=True) if erase else lines, are_erased=erase)
+
+
+def _in_import(folder: Path, patient: str, answer: Answer, *, erase: bool) -> list[str]:
+    try:
+        with open_records(folder) as state:
+            copies = copies_in(state, patient)
+            for copy in copies if erase else ():
+                copy.erase()
+    except (CannotImportError, OSError, sqlite3.DatabaseError) as error:
+        answer.obstacles.append(f"the import {folder} may still have their real name: {error}")
+        return []
+    return list(_by_folder((copy.path.relative_to(folder.parent), copy.content) for copy in copies))
 
 
 def at_hospital(name: str, namespace: str | None) -> list[str]:

@@ -46,6 +46,7 @@ class RtStruct:
             raise DicomError("several structures of an RTSTRUCT have the same number; export it again")
         self._regions: dict[str, list[Attributes]] = defaultdict(list)
         self.is_automatic = {region.text("ROIGenerationAlgorithm") for region in regions} == {"AUTOMATIC"}
+        self.makers = {file.text("Manufacturer"), *(region.text("ROIGenerationDescription") for region in regions)}
         for region in regions:
             number = region.integer("ROINumber")
             contours = self._contours[number]

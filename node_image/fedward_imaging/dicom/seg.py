@@ -40,6 +40,7 @@ class Seg:
         self._numbers = _numbers_by_name(segments)
         self.names = tuple(self._numbers)
         self.is_automatic = {segment.text("SegmentAlgorithmType") for segment in segments} == {"AUTOMATIC"}
+        self.makers = {file.text("Manufacturer"), *(segment.text("SegmentAlgorithmName") for segment in segments)}
 
         images = file.items("ReferencedSeriesSequence", "ReferencedInstanceSequence")
         images = images or [image for groups in self._groups for image in _sources(groups)]

@@ -28,6 +28,7 @@ class Structures:
     Attributes:
         names: each once.
         is_automatic: the file marks all of them as made by an algorithm.
+        is_prediction: that algorithm is a model of Fedward.
         notes: what deserves a warning about the masks read so far.
     """
 
@@ -36,6 +37,7 @@ class Structures:
         self.names = file.names
         self.references: References = file.references
         self.is_automatic = file.is_automatic
+        self.is_prediction = file.is_automatic and any(maker.startswith("Fedward") for maker in file.makers)
         self.notes: set[str] = set()
 
     def drawn_on(self, name: str) -> frozenset[Images]:

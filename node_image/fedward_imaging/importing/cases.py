@@ -101,6 +101,10 @@ def plan_study(study: Study, rules: Rules, report: Report) -> list[Case]:
         if not rules.drawings.accepts(drawing.header.info):
             report.unused.add(drawing.place, "drawings that the rules exclude")
             continue
+        if drawing.is_prediction and not rules.takes_predictions:
+            why = "Fedward's own predictions, which would raise its scores; usePredictions: true makes them labels"
+            report.unused.add(drawing.place, why)
+            continue
         drawings.append(drawing)
         series, is_referenced = drawn_series(drawing, study)
         drawn.update(each.key for each in series if is_referenced)
@@ -147,6 +151,11 @@ def label_parts(case: Case, rules: Rules) -> Parts:
     _check_missing([label for label in rules.labels or () if label not in parts], case, rules)
     _check_numbered(case, rules)
     return {label: _preferred(parts[label], case, rules) for label in rules.labels or () if label in parts}
+
+
+def has_automatic_labels(parts: Parts) -> bool:
+    """Return whether a program has made any of a case's labels."""
+    return any(layer.drawing.is_automatic for versions in parts.values() for layer, _ in versions)
 
 
 def lacks(labels: list[str]) -> DicomError:

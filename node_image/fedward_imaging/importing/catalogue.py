@@ -51,6 +51,7 @@ class Drawing:
     references: References | None = None
     is_automatic: bool = False
     damage: str = ""
+    is_prediction: bool = False
 
     @property
     def place(self) -> str:
@@ -64,6 +65,7 @@ class Study:
     series: list[Series]
     drawings: list[Drawing]
     is_near_damage: bool
+    key: str = ""
 
 
 @dataclass(slots=True)
@@ -83,6 +85,7 @@ class Catalogue:
         self._database = sqlite3.connect("")  # its file has no name, and ends with the process
         self._database.executescript(_TABLES)
         self._damaged_folders: set[PurePath] = set()
+        self._left_out: set[str] = set()
         self._joined: dict[str, str] = {}
 
     def close(self) -> None:
@@ -110,7 +113,7 @@ class Catalogue:
         self._join_parts_of_series()
         self._join_single_slices()
         self._join_sittings()
-        for drawing in map(_unpack, self._column("SELECT drawing FROM found")):
+        for drawing in self.drawings():
             study = self._study_of(drawing)
             self._database.execute("INSERT INTO drawings VALUES (?, ?)", [study, drawing.digest])
             if drawing.damage and not any(self._column("SELECT 1 FROM images WHERE study = ?", study)):
@@ -126,7 +129,15 @@ class Catalogue:
             headers = [header for part in parts for header in _unpack(part)]
             query = "SELECT drawing FROM found NATURAL JOIN drawings WHERE study = ? ORDER BY digest"
             drawings = list(map(_unpack, self._column(query, study)))
-            yield Study(group_series(headers), drawings, study in near_damage)
+            yield Study(group_series(headers), drawings, study in near_damage, study)
+
+    def leave_out(self, study: Study) -> None:
+        """Skip a study from now on."""
+        self._left_out.add(study.key)
+
+    def drawings(self) -> Iterator[Drawing]:
+        """Yield all drawings, without reading the headers of their studies."""
+        return map(_unpack, self._column("SELECT drawing FROM found"))
 
     def _join_parts_of_series(self) -> None:
         """Join studies over which an anonymiser has spread one series."""
@@ -183,7 +194,8 @@ class Catalogue:
         return []
 
     def _studies(self) -> Iterator[str]:
-        return self._column("SELECT study FROM images UNION SELECT study FROM drawings ORDER BY study")
+        studies = self._column("SELECT study FROM images UNION SELECT study FROM drawings ORDER BY study")
+        return (study for study in studies if study not in self._left_out)
 
     def _add(self, batch: _Batch, report: Report) -> None:
         self._database.executemany("INSERT INTO images VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", batch.images)
@@ -249,7 +261,14 @@ def _read_drawing(header: Header) -> Drawing:
     with open_source(header.source) as file:
         while chunk := file.read(1 << 20):
             digest.update(chunk)
-    return Drawing(header, digest.hexdigest(), structures.names, structures.references, structures.is_automatic)
+    return Drawing(
+        header,
+        digest.hexdigest(),
+        structures.names,
+        structures.references,
+        structures.is_automatic,
+        is_prediction=structures.is_prediction,
+    )
 
 
 def _pack(value: object) -> bytes:

@@ -13,6 +13,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, side_in
 from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_imaging.importing.report import CannotImportError, Report
+from fedward_imaging.importing.state import CASE_NAME
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.identifiers import caseless, loose
 from fedward_protocol.files import write_file
@@ -186,18 +187,65 @@ def read_written(folder: Path, targets: Sequence[str]) -> dict[str, Cells]:
     if _CASE not in table.columns:
         raise CannotImportError(f'{folder / TABLE} has no column "{_CASE}", and would be overwritten; move it away')
     rows = [dict(zip(table.columns, row.cells, strict=True)) for row in table.rows]
-    return {row.pop(_CASE): {name: cell for name, cell in row.items() if name != _PATIENT} for row in rows}
+    filled = [class_name(name) for column, name in enumerate(table.columns) if name or table.values(column)]
+    if len({row[_CASE] for row in rows}) < len(rows) or len(set(filled) - {""}) < len(filled):
+        raise CannotImportError(
+            f"{folder / TABLE} cannot be extended without loss; give each case one row, and each column its own name"
+        )
+    return {row.pop(_CASE): {name: cell for name, cell in row.items() if name} for row in rows}
+
+
+def merge_cells(case: str, present: Cells, earlier: Cells, given: Cells, report: Report) -> tuple[Cells, Cells]:
+    """Apply what has changed in the hospital's table to a case's row, and keep a person's corrections.
+
+    Args:
+        case: its name.
+        present: its cells in the data set.
+        earlier: those that the hospital's tables gave it before.
+        given: those that the table gives it now.
+        report: receives each replaced class and each conflict.
+
+    Returns:
+        The new `present` and the new `earlier`.
+    """
+    taken = {}
+    for column, value in given.items():
+        own, before, now = (class_name(_in_column(each, column)) for each in (present, earlier, given))
+        place = f"{case}: {column}"
+        if own in (before, now):
+            taken[column] = value
+            if own not in ("", now):
+                report.notes.add(f"{place} was {own}", f"the table replaces a cell of {TABLE}")
+        elif now == before:
+            report.notes.add(place, f"a cell was changed in {TABLE}, and stays although the table differs")
+        else:
+            report.problems.add(
+                place, f"a cell was changed both in {TABLE} and in the table, and stays; make them agree"
+            )
+    return _with_cells(present, taken), _with_cells(earlier, taken)
+
+
+def _with_cells(cells: Cells, new: Cells) -> Cells:
+    spellings = {class_name(name): name for name in cells}
+    return cells | {spellings.get(class_name(name), name): cell for name, cell in new.items()}
 
 
 def write_table(folder: Path, subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]) -> None:
-    """Write a row for each case that has any cell of the targets or of the split."""
-    has_split = any(each.get(_SPLIT) for each in cells.values())
-    names = [*targets, _SPLIT] if has_split else list(targets)
+    """Write a row for each case that has any cell. The columns and the cases that a person has added stay."""
+    filled = [name for own in cells.values() for name, cell in own.items() if cell or name != _SPLIT]
+    spellings: dict[str, str] = {}
+    for name in (_PATIENT, *targets, *filled):
+        spellings.setdefault(class_name(name), name)
+    _, *names = spellings.values()
+    patients = {each.case: each.patient for each in subjects}
+    patients |= {case: "" for case in cells if not CASE_NAME.fullmatch(case)}
     rows = []
-    for subject in subjects:
-        values = [_cell(cells, subject, name) for name in names]
-        if any(values):
-            rows.append([subject.case, subject.patient, *values])
+    for case, pseudonym in patients.items():
+        own = cells.get(case, {})
+        patient = _in_column(own, _PATIENT) or pseudonym
+        values = [_in_column(own, name) for name in names]
+        if any(values) or patient != pseudonym:
+            rows.append([case, patient, *values])
     if rows:
         write_file(folder / TABLE, copied_csv([[_CASE, _PATIENT, *names], *rows]).encode())
     else:
@@ -208,10 +256,11 @@ def count_classes(
     subjects: Sequence[Subject], cells: Mapping[str, Cells], targets: Sequence[str]
 ) -> dict[str, Counter[str]]:
     """Return the number of cases of each class of each target; "" is unknown."""
-    return {target: Counter(_cell(cells, subject, target) for subject in subjects) for target in targets}
+    return {
+        target: Counter(_in_column(cells.get(subject.case, {}), target) for subject in subjects) for target in targets
+    }
 
 
-def _cell(cells: Mapping[str, Cells], subject: Subject, column: str) -> str:
-    """Return a case's cell; of two spellings of its column, the later import's counts."""
-    own = {class_name(name): cell for name, cell in cells.get(subject.case, {}).items()}
-    return own.get(class_name(column), "")
+def _in_column(cells: Cells, column: str) -> str:
+    """Return a cell, in whichever way its column is spelled."""
+    return {class_name(name): cell for name, cell in cells.items()}.get(class_name(column), "")

@@ -65,6 +65,11 @@ class Pacs:
         self._of_thread = threading.local()
         logging.getLogger("dicomweb_client").setLevel(logging.ERROR)  # it warns of each further page
 
+    @property
+    def exposes_password(self) -> bool:
+        """Whether a password from ~/.netrc would cross the network unencrypted."""
+        return _is_unencrypted(self._url) and requests.utils.get_netrc_auth(self._url) is not None
+
     def download(self, studies: Sequence[str], folder: Path, report: Report, progress: Progress) -> Iterator[Path]:
         """Download the files that the folder lacks, and yield those of each study that is complete.
 
@@ -168,9 +173,13 @@ class Pacs:
 def _check_address(url: str, *, has_token: bool) -> None:
     if not re.fullmatch(r"https?://([\w.-]+|\[[0-9a-fA-F:]+\])(:\d{1,5})?(/[^\s?#]*)?", url):
         raise CannotImportError("give the PACS as https://HOST/PATH without a query; a password belongs in ~/.netrc")
-    address = urlsplit(url)
-    if has_token and address.scheme == "http" and address.hostname not in ("localhost", "127.0.0.1", "::1"):
+    if has_token and _is_unencrypted(url):
         raise CannotImportError("the token would travel unencrypted; use an https address")
+
+
+def _is_unencrypted(url: str) -> bool:
+    address = urlsplit(url)
+    return address.scheme == "http" and address.hostname not in ("localhost", "127.0.0.1", "::1")
 
 
 def _authorise(token: Callable[[], str], request: Any) -> Any:

@@ -2,34 +2,39 @@
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import json
 import shutil
-import zlib
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
-from fedward_imaging.datasets.description import DESCRIPTION, read_description
-from fedward_imaging.importing.cases import Case, Parts
+from fedward_imaging.datasets.description import DESCRIPTION
+from fedward_imaging.datasets.discovery import automatic_labels
+from fedward_imaging.datasets.names import stem_of
+from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels
 from fedward_imaging.importing.classes import Subject
 from fedward_imaging.importing.conversion import ENDING
+from fedward_imaging.importing.declarations import MERGED, Declarations
+from fedward_imaging.importing.edits import Edits, file_digest, have_same_content
 from fedward_imaging.importing.people import People
 from fedward_imaging.importing.people import patient_of as patient_of
 from fedward_imaging.importing.report import Report
 from fedward_imaging.importing.rules import Rules
+from fedward_imaging.importing.state import READER as READER
 from fedward_imaging.importing.state import Record, State
+from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.files import write_file
 
-READER = "0.3:"
-"""Starts each fingerprint. Change it when the same files give other voxels, so that earlier cases are read again."""
 _NOT_READ_AGAIN = (
     "a case is still as Fedward 0.2 read it, unlike newer ones; import its source again to correct contours that "
     "lost their edge or cross, labels on another phase or with a garbled name, SUV, maps and raw images among "
     "others, inverted radiographs, and volumes that fell into slices"
+)
+_UNWRITTEN_LABEL = (
+    "dataset.json has a label that the rules lack; draw it in the new masks, add it to the rules, or list it as "
+    '"undrawn"'
 )
 _MIXED_CONTENT = (
     "raw images, maps, tomosynthesis or 3D ultrasound share a channel with other images; set content: image, raw, "
@@ -55,15 +60,15 @@ class Output:
         self._contents: dict[str, str] = state.setting("contents")
         self._accessions: dict[str, str] = state.setting("accessions")
         self._channels = [name if rule.suv else f"{name} as stored" for name, rule in rules.channels.items()]
-        # A label keeps its value for good, even while the rules leave it out.
-        self._all_values = state.setting("values")
-        for name in rules.label_names:
-            self._all_values.setdefault(label_name(name), len(self._all_values) + 1)
-        self.values: dict[str, int] = {name: self._all_values[label_name(name)] for name in rules.label_names}
+        self._automatic: dict[str, str] = state.setting("automatic")
+        self.edits = Edits(folder, state)
+        self.declarations = Declarations(folder, state, rules)
+        self._unchecked = automatic_labels.listed_in(self.declarations.present.document)
+        self.values = {name: self.declarations.values[label_name(name)] for name in rules.label_names}
         self._earlier_names: dict[tuple[str, str], str] = {}
         if len(rules.channels) > 1 and any(rule.optional for rule in rules.channels.values()):
             for record in (each for each in state.records() if each.channels == self._channels):
-                self._earlier_names |= {(record.name.partition("_")[0], key): record.name for key in record.inputs}
+                self._earlier_names |= {(record.patient, key): record.name for key in record.inputs}
 
     def name_of(self, case: Case) -> str:
         """Name a case after its first series. It keeps that name when an optional series comes or goes."""
@@ -116,13 +121,22 @@ class Output:
         """Record a case's accession number, by which a table of this import or a later one can mean it."""
         self._accessions[name] = case.first.series.info.accession
 
+    def note_makers(self, record: Record, parts: Parts) -> None:
+        """List a case whose labels a program has made. Once a person has removed it, only new labels list it again."""
+        if record.labels and has_automatic_labels(parts):
+            if self._automatic.get(record.name) != record.fingerprint:
+                self._unchecked.add(record.name)
+            self._automatic[record.name] = record.fingerprint
+        elif self._automatic.pop(record.name, None):
+            self._unchecked.discard(record.name)
+
     def subjects(self) -> list[Subject]:
         """Return the cases of the data set with their identifiers."""
         subjects = []
         for record in self.state.records():
             patient_id, _, _, study_uid, *_ = record.origin
             accession = self._accessions.get(record.name, "")
-            subjects.append(Subject(record.name, record.name.partition("_")[0], patient_id, accession, study_uid))
+            subjects.append(Subject(record.name, record.patient, patient_id, accession, study_uid))
         return subjects
 
     def is_as_staged(self, earlier: Record, record: Record) -> bool:
@@ -130,7 +144,7 @@ class Output:
         if earlier.files != record.files or not self.is_whole(earlier):
             return False
         staged = self.staging / record.name
-        return all(_content_digest(self.folder / file) == _content_digest(staged / file) for file in record.files)
+        return all(have_same_content(self.folder / file, staged / file) for file in record.files)
 
     def fits(self, record: Record) -> bool:
         """Return whether a case's files have the present channels and labels."""
@@ -139,61 +153,93 @@ class Output:
     def is_whole(self, record: Record) -> bool:
         return all((self.folder / file).exists() for file in record.files)
 
+    def has_added_files(self, record: Record) -> bool:
+        """Return whether a person has moved or added files of a case, for example to label it."""
+        return not set(record.files).issuperset(self.edits.files_of(record.name))
+
     def forget_deleted(self) -> None:
         """Drop the records of cases whose files somebody has deleted."""
         for record in self.state.records():
-            if not any((self.folder / file).exists() for file in record.files):
+            if not self.edits.files_of(record.name):
+                self.state.keep_pseudonym(record)
                 self.state.forget(record.name)
 
-    def begin(self) -> None:
-        """Store the rules. While cases of different rules are mixed, the data set has no dataset.json."""
+    def begin(self, targets: Sequence[str] = ()) -> None:
+        """Store the rules. While cases of different rules are mixed, the data set has no dataset.json.
+
+        Raises:
+            CannotImportError: dataset.json contradicts the rules.
+        """
+        document = self.declarations.merged(targets)
         shutil.rmtree(self.staging, ignore_errors=True)
-        path = self.folder / DESCRIPTION
-        if path.exists():
-            document = read_description(path).document
-            self.state.store("description", document)
-            is_same = all(document.get(key) == value for key, value in self._declarations().items())
-            if not is_same or not all(map(self.fits, self.state.records())):
-                path.unlink()
-        self.state.store("values", self._all_values)
+        self.state.store("values", self.declarations.values)
+        self.state.store(MERGED, document)
+        if document != self.declarations.present.document or not all(map(self.fits, self.state.records())):
+            (self.folder / DESCRIPTION).unlink(missing_ok=True)
         self.state.store("rules", self.rules.model_dump(mode="json", by_alias=True, exclude_defaults=True))
 
-    def publish(self, record: Record) -> None:
-        """Move a case's files from the staging folder into the data set."""
-        if earlier := self.state.get(record.name):
-            self.remove(earlier)
-        self.state.put(record)
-        for file in record.files:
-            (self.folder / file).parent.mkdir(parents=True, exist_ok=True)
-            (self.staging / record.name / file).replace(self.folder / file)
-        shutil.rmtree(self.staging / record.name)
+    def publish(self, record: Record) -> list[str]:
+        """Move a case's files from the staging folder into the data set, unless that would undo a person's work.
+
+        Returns:
+            The changed files that are in the way. With any, the case stays as it is.
+        """
+        staged = self.staging / record.name
+        changed = self.edits.changed(record.name)
+        conflicts = [file for file in changed if not self.edits.can_stay(record.name, file, staged / file)]
+        if not conflicts:
+            self._delete(record.name, [file for file in self.edits.files_of(record.name) if file not in changed])
+            self.state.put_digests(record.name, {file: file_digest(staged / file) for file in record.files})
+            self.state.put(record)
+            for file in (file for file in record.files if file not in changed):
+                (self.folder / file).parent.mkdir(parents=True, exist_ok=True)
+                (staged / file).replace(self.folder / file)
+        shutil.rmtree(staged)
+        return conflicts
 
     def remove(self, record: Record) -> None:
-        for file in reversed(record.files):
+        self._delete(record.name, record.files)
+        self.state.forget(record.name)
+
+    def _delete(self, case: str, files: Sequence[str]) -> None:
+        for file in sorted(files):  # the scans go first, so that none is left with a part of its masks
             (self.folder / file).unlink(missing_ok=True)
         with suppress(OSError):
-            (self.folder / "labelsTr" / record.name).rmdir()
-        self.state.forget(record.name)
+            (self.folder / "labelsTr" / case).rmdir()
 
     def finish(self, report: Report, targets: Sequence[str] = ()) -> None:
         """Write dataset.json, keeping the fields that somebody has added, and count the cases."""
         shutil.rmtree(self.staging, ignore_errors=True)
         patients = set()
         for record in self.state.records():
-            patients.add(record.name.partition("_")[0])
+            patients.add(record.patient)
             report.labelled += bool(record.labels)
             report.unlabelled += not record.labels
         report.patients = len(patients)
         self._note_mixtures(report)
         report.labels = self.values
-        document = self.state.setting("description") | self._declarations()
-        document |= {"numTraining": report.labelled, "file_ending": ENDING, "patientPattern": "^(p[0-9a-f]+)_"}
-        if targets:
-            document["targets"] = list(targets)
+        document = self.declarations.merged(targets) | {"numTraining": self._count_masks()}
+        document.setdefault("file_ending", ENDING)
+        document.setdefault("patientPattern", "^(p[0-9a-f]+)_")
+        gone = {name for name in self._automatic if self.state.get(name) is None}
+        document.pop(automatic_labels.FIELD, None)
+        if unchecked := sorted(self._unchecked - gone):
+            document[automatic_labels.FIELD] = unchecked
+            report.automatic = len(unchecked)
+        if report.changes["added"] or report.changes["updated"]:
+            for name in self.declarations.unwritten_labels():
+                report.notes.add(name, _UNWRITTEN_LABEL)
+        self.state.store(MERGED, document)
         self.state.store("accessions", {each.case: each.accession for each in self.subjects() if each.accession})
         if patients:
             write_file(self.folder / DESCRIPTION, json.dumps(document, indent=2) + "\n")
+        self.state.store("automatic", {name: each for name, each in self._automatic.items() if name not in gone})
         self.state.write_mapping()
+
+    def _count_masks(self) -> int:
+        """Count the labelled cases, with those that a person has added."""
+        paths = self.folder.glob("labelsTr/[!.]*")
+        return len({stem_of(path.name) for path in paths if ending_of(path.name) or any(path.glob("*"))})
 
     def _note_mixtures(self, report: Report) -> None:
         contents = {}
@@ -206,22 +252,6 @@ class Output:
         for name in unusual if len(set(contents.values())) > 1 else ():
             report.notes.add(name, _MIXED_CONTENT)
 
-    def _declarations(self) -> dict[str, Any]:
-        return {
-            "channel_names": {str(number): name for number, name in enumerate(self.rules.channels)},
-            "labels": {"background": 0, **self.values},
-            "undrawn": list(self.rules.undrawn),
-        }
-
 
 def _digest(value: object) -> str:
     return hashlib.sha256(json.dumps(value).encode()).hexdigest()
-
-
-def _content_digest(path: Path) -> bytes:
-    """Return the digest of a file's unpacked bytes, or nothing if it is damaged."""
-    try:
-        with gzip.open(path) as file:
-            return hashlib.file_digest(file, "sha256").digest()
-    except (OSError, EOFError, zlib.error):
-        return b""

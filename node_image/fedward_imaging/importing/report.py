@@ -39,6 +39,8 @@ class Report:
         labelled, unlabelled, patients: totals of the data set.
         classes: for each target, the number of cases of each class; "" is unknown.
         state: the folder with the mapping.
+        withdrawn: the number of studies or pictures that were left out because of opt-outs.
+        automatic: the number of the data set's cases with labels that a program has made.
     """
 
     problems: Findings = field(default_factory=Findings)
@@ -56,6 +58,8 @@ class Report:
     classes: dict[str, Counter[str]] = field(default_factory=dict)
     state: Path | None = None
     failed_series: set[str] = field(default_factory=set)
+    withdrawn: int = 0
+    automatic: int = 0
 
     def rows(self) -> Iterator[list[str]]:
         """Yield the kind, message and place of every finding."""

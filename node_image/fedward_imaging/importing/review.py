@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from fedward_imaging.dicom.errors import DicomError
-from fedward_imaging.importing.cases import Case, Parts, label_parts, plan_study, series_place
+from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels, label_parts, plan_study, series_place
 from fedward_imaging.importing.catalogue import Catalogue
 from fedward_imaging.importing.channels import share_positions
 from fedward_imaging.importing.people import People
@@ -78,8 +78,8 @@ def _notes(case: Case, parts: Parts, rules: Rules) -> Iterator[str]:
             yield f"ultrasound often shows the patient's name in its pixels, and {done}; look at the images"
         elif stack.series.info.burned_in:
             yield "the header reports burnt-in text, which is not removed; look at the images"
+    if has_automatic_labels(parts):
+        yield "labels were made by a program"
     for layer, _ in (version for versions in parts.values() for version in versions):
-        if layer.drawing.is_automatic:
-            yield "labels were made by a program"
         if not layer.is_direct:
             yield "a drawing is placed by its frame of reference; look at it with `fedward data check --html`"

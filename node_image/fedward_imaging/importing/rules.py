@@ -124,6 +124,12 @@ class Rules(_Model):
     trust_positions: bool = False
     overlap: Literal["keep", "paint"] = "keep"
     patient: Literal["id", "name", "study"] = "id"
+    use_predictions: bool = Field(default=False, exclude_if=lambda is_set: not is_set)
+
+    @property
+    def takes_predictions(self) -> bool:
+        """Whether the results of `fedward predict` count as labels. Choosing them by description asks for that too."""
+        return self.use_predictions or any("automatic" in plain(pattern) for pattern in self.drawings.description)
 
     @property
     def label_names(self) -> list[str]:

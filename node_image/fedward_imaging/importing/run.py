@@ -10,10 +10,19 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
+from fedward_imaging.datasets.tables.label_table import TABLE
 from fedward_imaging.dicom.files import Source
-from fedward_imaging.importing.cases import Case, Parts, report_failure, series_place
+from fedward_imaging.importing.cases import Case, Parts, has_automatic_labels, report_failure, series_place
 from fedward_imaging.importing.catalogue import Catalogue
-from fedward_imaging.importing.classes import Cells, HospitalTable, Subject, count_classes, read_written, write_table
+from fedward_imaging.importing.classes import (
+    Cells,
+    HospitalTable,
+    Subject,
+    count_classes,
+    merge_cells,
+    read_written,
+    write_table,
+)
 from fedward_imaging.importing.conversion import Outcome, Task, convert
 from fedward_imaging.importing.inventory import Inventory, take_inventory, with_channel, with_labels
 from fedward_imaging.importing.output import READER, Output, is_of_earlier_reader
@@ -21,9 +30,12 @@ from fedward_imaging.importing.people import People
 from fedward_imaging.importing.report import CannotImportError, Progress, Report
 from fedward_imaging.importing.review import UNLABELLED, reviewed_cases
 from fedward_imaging.importing.rules import Rules
-from fedward_imaging.importing.state import Record, State, open_state
+from fedward_imaging.importing.state import FINDINGS, Record, State, open_state
+from fedward_imaging.importing.withdrawals import leave_out_withdrawn
 from fedward_imaging.importing.workers import CRASHED, Workers
 from fedward_protocol.datasets.classes import class_name
+
+_CHANGED_BY_HAND = "a file was changed or added after its import"
 
 
 def import_dicom(
@@ -39,6 +51,7 @@ def import_dicom(
     """Add what is new or changed in an export to a data set. Without rules, those of its last import apply.
 
     A table gives classes to the cases that it names, also to those of earlier imports. The others keep theirs.
+    Patients who have opted out are left out, and what a person has changed in the data set stays.
 
     Raises:
         CannotImportError: before any case is changed.
@@ -50,14 +63,17 @@ def import_dicom(
         with open_state(state_root, out) as state:
             output = Output(out, state, _complete(rules, catalogue, state, report))
             output.forget_deleted()
+            leave_out_withdrawn(catalogue, output, report)
             outdated = _outdated(output, catalogue, report)
+            _check_edits(output, report)
             earlier_targets = state.setting("table").get("targets", [])
             added = table.targets if table else ()
             targets = list({class_name(name): name for name in (*earlier_targets, *added)}.values())
             cells = read_written(out, targets) if targets else {}
-            output.begin()
+            output.begin(targets)
             cases = reviewed_cases(catalogue, output.rules, report, progress, output.people, has_classes=bool(targets))
-            for task, outcome in workers.map(convert, _tasks(cases, output, outdated, report)):
+            tasks = _tasks(cases, output, outdated, _unwanted_predictions(catalogue, output.rules), report)
+            for task, outcome in workers.map(convert, tasks):
                 _store(task, outcome or Outcome(failure=CRASHED), output, report)
             _remove_left_out(outdated, output, report)
             if targets:
@@ -65,7 +81,7 @@ def import_dicom(
             output.finish(report, targets)
             report.channels = tuple(output.rules.channels)
             report.state = state.folder
-            state.write_table("findings.csv", ["kind", "message", "place"], report.rows())
+            state.write_table(FINDINGS, ["kind", "message", "place"], report.rows())
 
 
 def preview(
@@ -96,6 +112,7 @@ def preview(
             subjects.append(Subject(name, people.pseudonym_of(info), info.patient_id, info.accession, info.study_uid))
             report.labelled += bool(parts)
             report.unlabelled += not parts
+            report.automatic += has_automatic_labels(parts)
         report.patients = len({subject.patient for subject in subjects})
         if table:
             report.classes = count_classes(subjects, table.join(subjects, report), table.targets)
@@ -107,10 +124,15 @@ def _store_classes(
 ) -> None:
     """Write the data set's table again, with the cells that it had and those that the hospital's table gives."""
     subjects = output.subjects()
+    state = output.state
+    given: dict[str, Cells] = state.setting("cells") if cells else {}
+    if cells and not given and state.is_newer_than(output.folder / TABLE):  # releases up to 0.5 did not store them
+        given = dict(cells)
     for case, joined in (table.join(subjects, report) if table else {}).items():
-        cells[case] = cells.get(case, {}) | joined
-    output.state.store("table", {"targets": targets})
+        cells[case], given[case] = merge_cells(case, cells.get(case, {}), given.get(case, {}), joined, report)
+    state.store("table", {"targets": targets})
     write_table(output.folder, subjects, cells, targets)
+    state.store("cells", {each.case: given.get(each.case, {}) for each in subjects})
     report.classes = count_classes(subjects, cells, targets)
 
 
@@ -191,6 +213,36 @@ def _outdated(output: Output, catalogue: Catalogue, report: Report) -> set[str]:
     return outdated
 
 
+def _check_edits(output: Output, report: Report) -> None:
+    """Stop if a changed case must be converted again. If it stayed, a new label would count as background in it."""
+    records = (record for record in output.state.records() if not output.fits(record))
+    changed = [file for record in records for file in output.edits.changed(record.name)]
+    if changed:
+        for file in changed:
+            report.problems.add(file, _CHANGED_BY_HAND)
+        output.state.write_table(FINDINGS, ["kind", "message", "place"], report.rows())
+        raise CannotImportError(
+            "the rules change the channels or labels, which would overwrite changed files, so nothing was imported; "
+            "move these files out of the data set, import again, and carry the changes over to the new files. "
+            f"{output.state.folder / FINDINGS} lists them all"
+        )
+
+
+def _report_conflicts(files: list[str], report: Report) -> None:
+    message = (
+        f"{_CHANGED_BY_HAND}, and its case stays as it is although the source or the rules differ; to follow them, "
+        "move the file out of the data set, or else leave the study out of the source"
+    )
+    report.changes["kept"] += report.problems.places[message].isdisjoint(files)
+    for file in files:
+        report.problems.add(file, message)
+
+
+def _unwanted_predictions(catalogue: Catalogue, rules: Rules) -> set[str]:
+    """Return the UIDs of the predictions that are left out. Releases up to 0.5 have made labels of them."""
+    return {each.header.sop_uid for each in catalogue.drawings() if each.is_prediction and not rules.takes_predictions}
+
+
 def _remove_left_out(outdated: set[str], output: Output, report: Report) -> None:
     """Remove the outdated cases that this import has not replaced. A failure is no reason to lose a case."""
     for record in output.state.records():
@@ -199,13 +251,18 @@ def _remove_left_out(outdated: set[str], output: Output, report: Report) -> None
         if output.fits(record) and not report.failed_series.isdisjoint(record.inputs):
             report.notes.add(record.name, "a case stays as it was, because its series cannot be read again")
             continue
+        if changed := output.edits.changed(record.name):
+            _report_conflicts(changed, report)
+            continue
         output.remove(record)
         report.changes["removed"] += 1
         if is_of_earlier_reader(record):
             report.notes.add(record.name, "a case of Fedward 0.2 was removed: it is left out now, or joined")
 
 
-def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], report: Report) -> Iterator[Task]:
+def _tasks(
+    cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[str], predictions: set[str], report: Report
+) -> Iterator[Task]:
     """Yield the cases that the data set does not yet hold in this form."""
     seen = set()
     for case, parts in cases:
@@ -218,14 +275,17 @@ def _tasks(cases: Iterable[tuple[Case, Parts]], output: Output, outdated: set[st
         output.note_content(record.name, case)
         output.note_accession(record.name, case)
         earlier = output.state.get(record.name)
-        if earlier and output.fits(earlier) and output.is_whole(earlier):
+        if earlier and output.fits(earlier) and (output.is_whole(earlier) or output.has_added_files(earlier)):
             is_same = earlier.fingerprint == record.fingerprint
             # Under other rules, a drawing may be left out on purpose.
             is_replaced = earlier.rules != record.rules and record.name in outdated
-            has_less = _is_part(record, earlier) or output.loses_channel(case, earlier)
+            wanted = {key: files for key, files in earlier.inputs.items() if key not in predictions}
+            has_less = _is_part(record, replace(earlier, inputs=wanted)) or output.loses_channel(case, earlier)
             is_part = not is_same and not is_replaced and has_less
             if is_part:
                 report.notes.add(place, f"the source has only a part of {record.name}; to replace it, delete its files")
+            if is_same:
+                output.note_makers(record, parts)
             if is_same or is_part:
                 if earlier.rules != record.rules:
                     output.state.put(replace(earlier, rules=record.rules))
@@ -256,16 +316,22 @@ def _store(task: Task, outcome: Outcome, output: Output, report: Report) -> None
     for note in outcome.notes:
         report.notes.add(place, note)
     earlier = output.state.get(record.name)
+    is_read_again = earlier is not None and is_of_earlier_reader(earlier)
+    if earlier and is_read_again and output.is_as_staged(earlier, record):
+        output.state.put(record)
+        output.note_makers(record, task.parts)
+        shutil.rmtree(task.folder)
+        report.changes["unchanged"] += 1
+        return
+    if conflicts := output.publish(record):
+        _report_conflicts(conflicts, report)
+        return
+    output.note_makers(record, task.parts)
+    report.changes["updated" if earlier else "added"] += 1
     if earlier and earlier.labels and earlier.rules == record.rules and earlier.inputs.keys() - record.inputs.keys():
-        report.notes.add(place, "the labels replace those of an earlier drawing; to keep both, export them together")
-    if earlier and is_of_earlier_reader(earlier):
-        if output.is_as_staged(earlier, record):
-            output.state.put(record)
-            shutil.rmtree(task.folder)
-            report.changes["unchanged"] += 1
-            return
+        replaced = "the labels replace those of an earlier drawing; to keep both, export them together"
+        report.notes.add(place, replaced if record.labels else "the labels of an earlier drawing are removed")
+    if is_read_again:
         report.notes.add(
             f"{record.name}: {place}", "a case of Fedward 0.2 was read again, and now has other voxels or labels"
         )
-    report.changes["updated" if earlier else "added"] += 1
-    output.publish(record)

@@ -17,13 +17,25 @@ from pathlib import Path
 from typing import Any
 
 from fedward_imaging.importing.report import CannotImportError
+from fedward_protocol.datasets.identifiers import loose
+from fedward_protocol.datasets.opt_out_files import may_be_opt_out_list
 from fedward_protocol.files import replacing, write_file
 from fedward_protocol.spreadsheets import csv_text
 
 MARKER = ".fedward-import"
 """In the data set: a random name for its folder in the state, and that name's pseudonym to recognise the key by."""
 COLUMNS = ("patient_id", "patient_name", "study_date", "study_uid", "series_uids", "source")
+RECORDS = "records.db"
+MAPPING = "mapping.csv"
+FINDINGS = "findings.csv"
+DOWNLOADS = "downloads"
+PSEUDONYM = re.compile("p[0-9a-f]{12}")
+CASE_NAME = re.compile(PSEUDONYM.pattern + "_s[0-9a-f]{10}")
+READER = "0.3:"
+"""Starts each fingerprint. Change it when the same files give other voxels, so that earlier cases are read again."""
 _TABLES = """
+CREATE TABLE IF NOT EXISTS digests (name PRIMARY KEY, files);
+CREATE TABLE IF NOT EXISTS departed (spelling, patient, PRIMARY KEY (spelling, patient));
 CREATE TABLE IF NOT EXISTS cases (name PRIMARY KEY, record);
 CREATE TABLE IF NOT EXISTS settings (name PRIMARY KEY, value);
 """
@@ -53,6 +65,11 @@ class Record:
     drawn: list[str]
     files: list[str]
 
+    @property
+    def patient(self) -> str:
+        """The pseudonym."""
+        return self.name.partition("_")[0]
+
 
 class State:
     """One data set's records."""
@@ -75,6 +92,31 @@ class State:
 
     def forget(self, name: str) -> None:
         self._database.execute("DELETE FROM cases WHERE name = ?", [name])
+        self._database.execute("DELETE FROM digests WHERE name = ?", [name])
+
+    def digests(self, name: str) -> dict[str, str] | None:
+        """Return the digest of each file that was written for a case; None for a case of a release up to 0.5."""
+        row = self._database.execute("SELECT files FROM digests WHERE name = ?", [name]).fetchone()
+        return dict(json.loads(row[0])) if row else None
+
+    def put_digests(self, name: str, digests: dict[str, str]) -> None:
+        self._database.execute("REPLACE INTO digests VALUES (?, ?)", [name, json.dumps(digests)])
+
+    def keep_pseudonym(self, record: Record) -> None:
+        """Store a keyed hash of an ID that is about to be erased, so that an opt-out covers its other spellings."""
+        if patient_id := record.origin[0]:
+            row = [self.pseudonym("spelling", loose(patient_id)), record.patient]
+            self._database.execute("REPLACE INTO departed VALUES (?, ?)", row)
+
+    def earlier_pseudonyms(self, patient_id: str) -> list[str]:
+        """Return those of the erased patients whose ID was spelled like this one."""
+        spelling = self.pseudonym("spelling", loose(patient_id))
+        return [row[0] for row in self._database.execute("SELECT patient FROM departed WHERE spelling = ?", [spelling])]
+
+    def is_newer_than(self, path: Path) -> bool:
+        """Return whether a file was last changed before the end of the last import, or no import has ended."""
+        mapping = self.folder / MAPPING
+        return not mapping.exists() or path.stat().st_mtime_ns <= mapping.stat().st_mtime_ns
 
     def records(self) -> Iterator[Record]:
         names = self._database.execute("SELECT name FROM cases ORDER BY name").fetchall()
@@ -87,10 +129,17 @@ class State:
     def store(self, name: str, value: dict[str, Any]) -> None:
         self._database.execute("REPLACE INTO settings VALUES (?, ?)", [name, json.dumps(value)])
 
-    def write_mapping(self) -> None:
-        """Write which patient and series each case is."""
-        rows = ([record.name, *record.origin] for record in self.records())
-        self.write_table("mapping.csv", ["case", *COLUMNS], rows)
+    def write_mapping(self, without: str = "") -> None:
+        """Write which patient and series each case is, except for the patient with the pseudonym `without`."""
+        records = (each for each in self.records() if any(each.origin) and each.patient != without)
+        self.write_table(MAPPING, ["case", *COLUMNS], ([each.name, *each.origin] for each in records))
+
+    def remove_from_mapping(self, patient: str) -> None:
+        """Erase a patient's rows. The file keeps its date, which marks the end of the last import."""
+        if (mapping := self.folder / MAPPING).exists():
+            status = mapping.stat()
+            self.write_mapping(without=patient)
+            os.utime(mapping, ns=(status.st_atime_ns, status.st_mtime_ns))
 
     def write_table(self, name: str, header: list[str], rows: Iterator[list[str]]) -> None:
         with replacing(self.folder / name, 0o600) as file:
@@ -102,9 +151,18 @@ def default_state() -> Path:
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "fedward/import"
 
 
+def downloads_in(root: Path) -> dict[str, Path]:
+    """Return the folder of each study that a state has from a PACS, by its UID."""
+    return {path.name: path for path in sorted(root.glob(f"{DOWNLOADS}/*")) if path.is_dir()}
+
+
 def is_empty_folder(folder: Path) -> bool:
-    """Return whether a folder holds at most hidden files and a new volume's lost+found."""
-    return folder.is_dir() and all(path.name == "lost+found" or path.name[0] == "." for path in folder.iterdir())
+    """Return whether a folder holds at most opt-outs, hidden files and a new volume's lost+found."""
+
+    def is_content(name: str) -> bool:
+        return name != "lost+found" and name[0] != "." and not may_be_opt_out_list(name)
+
+    return folder.is_dir() and not any(is_content(path.name) for path in folder.iterdir())
 
 
 def check_places(source: Path | None, out: Path | None, state: Path) -> None:
@@ -130,21 +188,27 @@ def open_state(root: Path, out: Path) -> Iterator[State]:
             _create(root, out)
     name, _, proof = (out / MARKER).read_text(errors="replace").strip().partition(" ")
     key = _read_key(root)
-    if proof != _pseudonym(key, name) or not (root / name / "records.db").exists():
+    if proof != _pseudonym(key, name) or not (root / name / RECORDS).exists():
         raise CannotImportError(
             f"{out} was imported with another state than {root}, and its patients would get second pseudonyms; "
             "give that folder as --state, or import everything into a new folder"
         )
-    folder = root / name
+    with open_records(root / name, out) as state:
+        yield state
+
+
+@contextmanager
+def open_records(folder: Path, out: Path | None = None) -> Iterator[State]:
+    """Open one data set's folder in a state, and keep imports out of it."""
     with (folder / "lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise CannotImportError(f"another import is writing to {out}; wait until it has ended") from None
-        with closing(sqlite3.connect(folder / "records.db", isolation_level=None)) as database:
+            raise CannotImportError(f"another import is writing to {out or folder}; wait until it has ended") from None
+        with closing(sqlite3.connect(folder / RECORDS, isolation_level=None)) as database:
             database.execute("PRAGMA secure_delete = ON")  # or a deleted case's name could stay in a free page
             database.executescript(_TABLES)
-            yield State(folder, key, database)
+            yield State(folder, _read_key(folder.parent), database)
 
 
 def _create(root: Path, out: Path) -> None:
@@ -156,7 +220,7 @@ def _create(root: Path, out: Path) -> None:
         raise CannotImportError(f"{root / 'key'} is damaged; restore its 64 hexadecimal digits, or use a new --state")
     name = secrets.token_hex(6)
     (root / name).mkdir(0o700)
-    (root / name / "records.db").touch(0o600)
+    (root / name / RECORDS).touch(0o600)
     write_file(out / MARKER, f"{name} {_pseudonym(key, name)}\n")
 
 

@@ -40,6 +40,9 @@ class Content(StrEnum):
     CHECKPOINT = "perhaps name and scores"
     FEATURES = "features of scans"
     LOG_LINES = "name in log lines"
+    IDENTITY = "real name and ID"
+    SOURCE_PATHS = "perhaps paths of their DICOM files"
+    DOWNLOADS = "DICOM files from the PACS"
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,6 +60,8 @@ class NoticeCode(StrEnum):
     """dataset.json has fields that do not fit the folder's layout."""
     LABELS_ASSUMED = "LabelsAssumed"
     """The files do not show what the label values mean."""
+    LABELS_AUTOMATIC = "LabelsAutomatic"
+    """A program has made the labels of some cases."""
     UNDRAWN_LABEL_PRESENT = "UndrawnLabelPresent"
     """A label that is declared as undrawn occurs."""
     SEGMENTS_ABSENT = "SegmentsAbsent"

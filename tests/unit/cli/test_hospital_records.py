@@ -98,20 +98,33 @@ def test_a_patient_is_found_by_any_of_their_cases(pod, command):
         assert "research/liver on ct, from 2026-03-04: 2 cases for test" in command("audit", "patient", name).out
 
 
-@pytest.mark.parametrize(("has_ended", "part"), [(True, "unused"), (False, "training")])
-def test_an_erasure_deletes_an_ended_jobs_volume_and_fails_while_a_trainer_needs_it(pod, command, has_ended, part):
+@pytest.mark.parametrize(
+    ("has_ended", "part", "kind", "is_deleted"),
+    [
+        (True, "unused", "Job", True),
+        (False, "training", "Job", False),
+        (False, "training", "PersistentVolumeClaim", True),
+    ],
+)
+def test_an_erasure_deletes_an_ended_or_paused_jobs_volume_and_fails_while_a_trainer_runs(
+    pod, command, has_ended, part, kind, is_deleted
+):
     store, job = CohortStore(pod / "state"), plan_for().job
     store.write_record(CohortRecord(job=job, dataset="ct", fixed_at=datetime(2026, 3, 4, tzinfo=UTC)))
     member = Member(pseudonym(KEY, "P1_a"), pseudonym(KEY, "P1"), part, label="a" * 16)
     store.write_cohort(job.uid, Cohort(key_id(KEY), (member,)))
     status = {"conditions": [{"type": "Completed", "status": str(has_ended)}]}
     answer(pod, "sitejobs.fedward.io", resource("brain-1", site_job()) | {"status": status})
-    answer(pod, "jobs.batch,persistentvolumeclaims", {"metadata": {"labels": {"fedward.io/site-job": "brain-1"}}})
+    answer(
+        pod,
+        "jobs.batch,persistentvolumeclaims",
+        {"kind": kind, "metadata": {"labels": {"fedward.io/site-job": "brain-1"}}},
+    )
     (pod / "whoami").write_text(json.dumps({"status": {"userInfo": {"username": "ann"}}}))
 
-    command("audit", "patient", "P1", "--erase", code=0 if has_ended else 1)
+    command("audit", "patient", "P1", "--erase", code=0 if is_deleted else 1)
 
-    assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (has_ended, "")
+    assert ((pod / "deleted").exists(), store.cohort(job.uid).members[0].label) == (is_deleted, "")
 
 
 @pytest.mark.parametrize("has_cohort", [False, True])

@@ -89,7 +89,7 @@ def test_importing_either_result_of_a_tilted_series_gives_the_same_voxels(remove
     write_series("export/ct", IMAGE, tilted)
     assert predict(untrained(), "export/ct", "--out=export/out", "--rtstruct") == 0
     Path(f"export/out/ct_series1.{removed}.dcm").unlink()
-    Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}")
+    Path("rules.yaml").write_text("labels: {spleen: spleen, lobe: Liver_lobe, kidney: kidney}\nusePredictions: true")
     fedward = Path(sys.executable).with_name("fedward")
     subprocess.run([fedward, "data", "import", "export", "data", "--rules=rules.yaml", "--state=state"], check=True)
     (imported,) = Path("data/labelsTr").iterdir()

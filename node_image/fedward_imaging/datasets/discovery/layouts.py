@@ -24,6 +24,7 @@ from fedward_imaging.datasets.description import (
     find_description,
     invalid,
 )
+from fedward_imaging.datasets.discovery.automatic_labels import automatic_label_notices
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS, RELEASES, find_brats
 from fedward_imaging.datasets.discovery.listed import find_listed
 from fedward_imaging.datasets.discovery.masks import UnnamedMasksError, check_masks, find_masks, has_layers
@@ -95,6 +96,7 @@ def find_cases(root: Path, wanted: str = "auto") -> Folder:
         description=description.folder / DESCRIPTION if description.document else None,
         notices=folder.notices + _stored_twice(folder, files) + _not_applied(folder, description),
     )
+    folder = replace(folder, notices=folder.notices + automatic_label_notices(folder, description))
     folder = check_masks(folder)
     folder = with_colours(folder)
     if description.skips_slices:

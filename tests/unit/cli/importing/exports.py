@@ -1,5 +1,6 @@
 """Small exports, and the data set as training reads it."""
 
+import nibabel
 import numpy as np
 from hack.dicom_files import write_rtstruct, write_series
 
@@ -60,3 +61,8 @@ def assert_labels(out, expected):
 
 def contents(folder):
     return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("[!.]*") if path.is_file()}
+
+
+def draw(path, mask):
+    """Change a file of the data set, as a person would in an editor."""
+    nibabel.save(nibabel.Nifti1Image(mask.astype("u1"), AFFINE), path)

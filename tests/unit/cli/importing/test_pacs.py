@@ -191,6 +191,19 @@ def test_wrong_options_for_a_pacs_are_explained_and_the_right_ones_import(pacs, 
     assert_labels(out, EXPECTED)
 
 
+def test_a_password_over_plain_http_gets_a_warning(run, tmp_path, monkeypatch):
+    (tmp_path / "studies").write_text("1.2.3.4")
+    monkeypatch.setenv("no_proxy", "*")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.2", 0))  # held by this test, and not known as this machine's own name
+        address = f"http://127.0.0.2:{closed.getsockname()[1]}"
+        for entry in ("", "machine 127.0.0.2 login made password up"):
+            (tmp_path / "netrc").write_text(entry)
+            text = run("--studies", tmp_path / "studies", "--retries=0", source=address, code=2)
+            assert ("unencrypted" in text) == bool(entry)
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
 def test_studies_are_read_from_a_spreadsheet(tmp_path, encoding):
     path = tmp_path / "studies.csv"

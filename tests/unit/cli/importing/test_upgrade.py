@@ -8,7 +8,7 @@ from hack.dicom_files import decimals, save, write_rtstruct
 from pydicom import uid
 from pydicom.encaps import encapsulate
 from tests import releases
-from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, scans, write_study
+from tests.unit.cli.importing.exports import INSIDE, LIVER, RULES, assert_labels, contents, draw, scans, write_study
 
 from fedward_imaging.datasets.dataset import find_cases
 
@@ -41,6 +41,19 @@ def test_an_import_is_continued_with_its_stored_rules_and_pseudonyms(run, source
     assert version == "0.2.0" or "1 unchanged" in text, "only cases of 0.2 are read again"
     assert first.name in {case.name for case in find_cases(out).cases}
     assert_labels(out, {number: {"liver": LIVER, "tumour": INSIDE} for number in (1, 2)})
+
+
+def test_a_mask_that_was_corrected_before_the_upgrade_stays(run, source, out, tmp_path):
+    studies = {number: write_study(source, number, {"Liver": LIVER}) for number in (1, 2)}
+    import_with("0.4.0", source, out, tmp_path / "old-state")
+    corrected = min(out.glob("labelsTr/*"))
+    draw(corrected, ~LIVER)
+    before = corrected.read_bytes()
+    for number, series in studies.items():
+        write_rtstruct(source / f"{number}/drawing", series, {"Liver": INSIDE})
+
+    assert "1 kept, 1 updated" in run("--state", tmp_path / "old-state", "--workers=1", code=1)
+    assert corrected.read_bytes() == before
 
 
 def test_an_import_by_0_2_is_continued_and_corrected_but_never_mixed_silently(run, source, out, tmp_path):

@@ -1,0 +1,43 @@
+"""The cases whose labels a program has made. The DICOM import lists them in dataset.json."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from fedward_imaging.datasets.cases import Folder, Notice, notice_about
+from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
+from fedward_protocol.datasets.notices import NoticeCode
+from fedward_protocol.reasons import RefusedError
+
+FIELD = "automaticLabels"
+MESSAGE = "cases have labels that software has made, so their scores only show agreement with that software"
+REMEDY = f'Have a person check these labels, and then remove the cases from "{FIELD}" in dataset.json.'
+
+
+def listed_in(document: Mapping[str, Any]) -> set[str]:
+    """Return the names that the content of a dataset.json lists.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if the field is no list.
+    """
+    names = document.get(FIELD, [])
+    if not isinstance(names, list):
+        raise invalid(f'must give "{FIELD}" as a list of cases')
+    return set(map(str, names))
+
+
+def automatic_cases(root: Path) -> set[str]:
+    """Return the names that a data set lists; none if it has no dataset.json that can be read."""
+    try:
+        return listed_in(read_description(root / DESCRIPTION).document)
+    except (OSError, RefusedError):  # reported when the data set is opened
+        return set()
+
+
+def automatic_label_notices(folder: Folder, description: Description) -> tuple[Notice, ...]:
+    """Warn about the listed cases, unless they are set aside."""
+    names = listed_in(description.document).difference(description.set_aside)
+    cases = [case.name for case in folder.cases if case.name in names]
+    return notice_about(cases, NoticeCode.LABELS_AUTOMATIC, MESSAGE, REMEDY)
