@@ -143,7 +143,7 @@ def _account(account: Account) -> Iterator[str]:
         yield _row("example", "; ".join(f"{part} {text}" for part, text in account.example.items()))
     if account.columns:
         yield _row("columns", "; ".join(f"{use}: {listed(names, 20)}" for use, names in account.columns.items()))
-    for topic in ("classes", "slices"):
+    for topic in ("classes", "slices", "grid"):
         if topic in account.sources:
             yield _row(topic, account.sources[topic])
     yield _row("split", account.sources["split"])

@@ -114,6 +114,7 @@ class Case:
         may_lack_channels: a channel without a file is read as zeros.
         unread_images: the files that may be a missing channel under a wrong name.
         has_short_list: its files are listed in the order of the channels, but are too few to show which one is missing.
+        grid_channel: the channel onto whose grid its other files are resampled; "" if they must share a grid.
     """
 
     name: str
@@ -133,6 +134,7 @@ class Case:
     may_lack_channels: bool = False
     unread_images: tuple[Path, ...] = ()
     has_short_list: bool = False
+    grid_channel: str = ""
 
     @property
     def is_labelled(self) -> bool:

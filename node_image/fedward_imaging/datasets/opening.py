@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Generic, TypeAlias
 
 from fedward_imaging.datasets.cases import TEST, Case, Checked, Folder, Notice, T
+from fedward_imaging.datasets.common_grid import with_common_grid
 from fedward_imaging.datasets.discovery.classified import find_any
 from fedward_imaging.datasets.incomplete import check_offered, with_incomplete_cases
 from fedward_imaging.datasets.selection import Selection
@@ -114,7 +115,9 @@ class Dataset:
         data = selection.data
         self.selection = selection
         self.channels = selection.channels or found.channels
-        self.folder = with_incomplete_cases(found, self.channels) if selection.may_lack_channels else found
+        self.folder = with_common_grid(found)
+        if selection.may_lack_channels:
+            self.folder = with_incomplete_cases(self.folder, self.channels)
         self._patients = case_patients(self.folder, data)
         self.enrolment = Enrolment(found.root, has_test=bool(data.test_fraction), is_external=selection.is_external)
         check_consent_in_workbooks(self.folder)

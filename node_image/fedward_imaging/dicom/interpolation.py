@@ -1,4 +1,4 @@
-"""Move voxels to another grid. SciPy is imported late, because most series need none of it."""
+"""Move the slices of a series to a regular grid."""
 
 from __future__ import annotations
 
@@ -11,31 +11,14 @@ from numpy.typing import NDArray
 
 from fedward_imaging.dicom.geometry import Layout
 from fedward_imaging.io.grids import Grid, distance
+from fedward_imaging.io.regridding import inside, regrid
+
+__all__ = ["inside", "is_same_grid", "regrid", "straighten"]
 
 
 def is_same_grid(first: Grid, second: Grid) -> bool:
     """Return whether two grids differ by rounding only."""
     return first.shape == second.shape and distance(first.affine, second.affine, first.shape) < 0.01
-
-
-def regrid(values: NDArray[Any], source: Grid, target: Grid) -> NDArray[Any]:
-    """Resample a mask by nearest neighbour, or an image linearly to float32, continuing its edge."""
-    from scipy.ndimage import affine_transform
-
-    # SciPy is quickest with the last axis contiguous.
-    reverse = [2, 1, 0, 3]
-    matrix = np.linalg.solve(source.affine, target.affine)[reverse][:, reverse]
-    if values.dtype == bool:
-        matrix[:3, 3] += 1e-4  # ties all fall to one side
-        options: dict[str, Any] = {"order": 0, "mode": "grid-constant"}
-    else:
-        options = {"order": 1, "mode": "nearest", "output": np.float32}
-    return np.asarray(affine_transform(values.T, matrix, output_shape=target.shape[::-1], **options).T)
-
-
-def inside(source: Grid, target: Grid) -> NDArray[np.bool_]:
-    """Return the voxels of `target` whose centres lie in `source`."""
-    return regrid(np.ones(source.shape, bool, order="F"), source, target)
 
 
 def straighten(values: NDArray[Any], layout: Layout, background: float) -> NDArray[Any]:

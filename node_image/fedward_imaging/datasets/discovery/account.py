@@ -125,6 +125,7 @@ def account_of(folder: Folder, data: Data, shown: Case | None = None) -> Account
     if not (root / SPLIT).exists():
         sources["split"] = f"from {folder.sources['split']}" if "split" in folder.sources else "automatic, by patient"
     given = {topic: f"from {folder.sources[topic]}" for topic in ("cases", "classes") if topic in folder.sources}
+    given |= {topic: folder.sources[topic] for topic in ("slices", "grid") if topic in folder.sources}
     return Account(
         _groups(root, files, uses), given | sources, folder.columns, _example(root, shown), _paths(folder, files)
     )

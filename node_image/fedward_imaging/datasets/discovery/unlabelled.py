@@ -11,6 +11,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case, Volume
+from fedward_imaging.datasets.common_grid import scans_with_common_grid
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid, read_description
 from fedward_imaging.datasets.discovery.brats import BRATS_CHANNELS
 from fedward_imaging.datasets.discovery.described import described_cases
@@ -60,7 +61,7 @@ def find_scans(inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:
     if len(inputs) == 1 and inputs[0].is_file():
         # Given alone, ct.nii.gz is not named after the folder that it happens to lie in.
         found = [(inputs[0] if path == inputs[0].parent.resolve() else path, case) for path, case in found]
-    return with_distinct_names(found)
+    return scans_with_common_grid(with_distinct_names(found))
 
 
 def with_incomplete_scans(scans: Sequence[Case], inputs: Sequence[Path], channels: Sequence[str]) -> list[Case]:

@@ -1,4 +1,4 @@
-"""Read a case into memory: all channels and the labels on the grid of the first channel."""
+"""Read a case into memory: all channels and the labels on one grid, by default that of the first channel."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from fedward_imaging.datasets.names import is_ct, plain_channel
 from fedward_imaging.datasets.voxels.colours import colour_index
 from fedward_imaging.datasets.voxels.drawn_slices import DrawnSlices, find_drawn_slices
 from fedward_imaging.datasets.voxels.label_maps import LabelMap, read_label_map
+from fedward_imaging.datasets.voxels.resampling import can_resample, resample_channel, resample_labels
 from fedward_imaging.io.alignment import align
 from fedward_imaging.io.grids import Affine, Grid
 from fedward_imaging.io.image_file import LUMA, ImageFile, border_of, unreadable
@@ -24,6 +25,7 @@ from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason, RefusedError
 
 _MOST_OF_BORDER = 0.75
+_RESAMPLE = 'If their positions are right, add "resampleTo": "CHANNEL" to a dataset.json in the folder instead'
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +53,7 @@ class Scan:
 
 @dataclass(frozen=True, slots=True)
 class Images:
-    """A scan without labels; `grid` is that of its first channel's file."""
+    """A scan without labels; `grid` is that of the file of `Case.grid_channel`, or else of its first channel."""
 
     image: NDArray[np.float32]
     affine: Affine
@@ -77,9 +79,8 @@ def read_case(folder: Folder, case: Case, channels: Sequence[str]) -> Scan:
 
 
 def size_of(case: Case, channels: Sequence[str]) -> ScanSize:
-    """Return the size of a case by the header of its first channel; one voxel if that cannot be read."""
-    volumes = (case.images.get(name) or case.images.get(plain_channel(name)) for name in channels)
-    volume = next(filter(None, volumes), None)
+    """Return the size of a case by the header of the channel that gives its grid; one voxel if that cannot be read."""
+    volume = case.images.get(_grid_channel(case, channels))
     grid = read_grid(volume.path) if volume and not case.fault else None
     if grid is None:
         return ScanSize((1, 1, 1), (1.0, 1.0, 1.0))
@@ -106,8 +107,8 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     """Read a case's images, and place its labels on their grid."""
     findings = set(label_map.findings)
     image, reference = _read_channels(case, channels, findings)
-    aligned = align(label_map.file, reference, ("the mask", "its scan"), findings)
-    labels = np.asfortranarray(reference.grid.to_ras(aligned[..., 0]), np.uint16)
+    aligned = _aligned_labels(label_map.file, reference, case, findings)
+    labels = np.asfortranarray(reference.grid.to_ras(aligned), np.uint16)
     if min(labels.strides) < 0 or not labels.flags.writeable:  # torch takes neither
         labels = labels.copy(order="F")
     if _has_label_for_background(labels, label_map.legend):
@@ -115,6 +116,18 @@ def with_images(label_map: LabelMap, case: Case, channels: Sequence[str]) -> Sca
     scan = Scan(image, labels, reference.affine, label_map.legend, frozenset(findings))
     has_undrawn_slices = case.skips_slices and labels.shape[2] > 1 and not case.is_blank
     return _ignoring_undrawn_slices(scan, label_map.present) if has_undrawn_slices else scan
+
+
+def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings: set[NoticeCode]) -> NDArray[Any]:
+    try:
+        return align(file, reference, ("the mask", "its scan"), findings)[..., 0]
+    except RefusedError:
+        if not (case.grid_channel and can_resample(file, reference)):
+            raise
+    if case.skips_slices and not case.is_blank:  # on another grid, a slice would be drawn only in part
+        detail = 'a mask with undrawn slices cannot be resampled; give "resampleTo" the channel on which it was drawn'
+        raise RefusedError(Reason.AFFINE_MISMATCH, detail)
+    return resample_labels(file.values[..., 0], file.grid, reference.grid)
 
 
 def _ignoring_undrawn_slices(scan: Scan, present: frozenset[int]) -> Scan:
@@ -152,12 +165,12 @@ def read_scan(case: Case, channels: Sequence[str], labels: NDArray[np.uint16], l
 def _read_channels(
     case: Case, channels: Sequence[str], findings: set[NoticeCode]
 ) -> tuple[NDArray[np.float32], ImageFile]:
-    """Return the image, and the first channel's file without its voxels."""
+    """Return the image, and the file that gives its grid, without the voxels."""
     channels = [channel if channel in case.images else plain_channel(channel) for channel in channels]
     missing = lacking_channels(case, channels)
     if missing and not (case.may_lack_channels and len(missing) < len(channels)):
         raise _without(case, missing)
-    first = next(channel for channel in channels if channel not in missing)
+    first = _grid_channel(case, channels)
     path = case.images[first].path
     file = read_file(path)
     reference = replace(file, values=np.empty(0))
@@ -174,14 +187,38 @@ def _read_channels(
             file = read_file(path)
         if file.segments:
             raise unreadable(f"{channel} is a segmentation; give the scan that it was drawn on")
-        aligned = replace(file, values=align(file, reference, (channel, first), findings))
         with np.errstate(over="ignore"):
-            target[...] = reference.grid.to_ras(_channel(aligned, volume, channel, findings))
+            target[...] = reference.grid.to_ras(_aligned_channel(file, reference, case, (channel, first), findings))
         if file.values.dtype.kind == "f":
             _fill(target, channel, findings)
     if not image.any():
         raise unreadable("all images of a case are empty; export them again")
     return image, reference
+
+
+def _grid_channel(case: Case, channels: Sequence[str]) -> str:
+    """Return the declared channel if it is read, else the first one that the case has, or "" if it has none."""
+    names = (channel if channel in case.images else plain_channel(channel) for channel in channels)
+    present = [name for name in names if name in case.images]
+    return case.grid_channel if case.grid_channel in present else next(iter(present), "")
+
+
+def _aligned_channel(
+    file: ImageFile, reference: ImageFile, case: Case, names: tuple[str, str], findings: set[NoticeCode]
+) -> NDArray[Any]:
+    """Return a channel on the axes of another one's file. `names` are those of the two channels."""
+    name, _ = names
+    try:
+        aligned = replace(file, values=align(file, reference, names, findings))
+    except RefusedError as refused:
+        if not can_resample(file, reference):
+            raise
+        if not case.grid_channel:
+            raise RefusedError(refused.reason, f"{refused.detail}. {_RESAMPLE}") from None
+        values = _channel(file, case.images[name], name, findings).astype(np.float32)
+        _fill(values, name, findings)  # interpolation would spread NaN
+        return resample_channel(values, file.grid, reference.grid, name)
+    return _channel(aligned, case.images[name], name, findings)
 
 
 def _without(case: Case, missing: Sequence[str]) -> RefusedError:

@@ -1,0 +1,46 @@
+"""Give cases the channel that dataset.json names under "resampleTo". `voxels.resampling` then moves their voxels."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+
+from fedward_imaging.datasets.cases import Case, Folder
+from fedward_imaging.datasets.description import DESCRIPTION, invalid, read_description
+from fedward_protocol.reasons import RefusedError
+
+
+def with_common_grid(folder: Folder) -> Folder:
+    """Apply the field to the cases of a data set.
+
+    Raises:
+        RefusedError: DATASET_FORMAT_UNKNOWN if it names no channel of the data set.
+    """
+    channel = read_description(folder.description).grid_channel if folder.description else ""
+    if not channel:
+        return folder
+    if channel not in folder.channels:
+        raise invalid(f'has a "resampleTo" that is no channel; name one of {", ".join(folder.channels)}')
+    folder = replace(folder, cases=tuple(replace(case, grid_channel=channel) for case in folder.cases))
+    return folder.with_source("grid", f"that of {channel}, onto which the other files are resampled")
+
+
+def scans_with_common_grid(scans: Sequence[Case]) -> list[Case]:
+    """Apply the field to scans that are predicted. The nearest dataset.json in the folders above a scan counts."""
+
+    @cache
+    def channel_in(folder: Path) -> str:
+        if not os.path.lexists(folder / DESCRIPTION):
+            return "" if folder == folder.parent else channel_in(folder.parent)
+        try:
+            return read_description(folder / DESCRIPTION).grid_channel
+        except RefusedError:
+            return ""  # it may be another program's; scans on different grids are then refused
+
+    return [
+        replace(scan, grid_channel=channel_in(scan.image_files[0].parent)) if len(scan.image_files) > 1 else scan
+        for scan in scans
+    ]
