@@ -14,7 +14,7 @@ def missing_channels(result: Result, board: Sequence[SplitScores], records: Sequ
     if not (result.network and result.network.may_lack_channels and len(result.network.modalities) > 1):
         return
     channels = result.network.modalities
-    names = ["dice", *map(without_channel, channels)]
+    names = ["dice", *(without_channel(name, channels) for name in channels)]
     yield "This model accepts a scan that lacks a channel."
     sentences = []
     for split in board:
@@ -47,8 +47,8 @@ def _last_means(records: Sequence[RoundRecord], names: Sequence[str]) -> dict[st
 
 
 def _scores(metrics: Mapping[str, float], channels: Sequence[str]) -> str:
-    known = [name for name in channels if without_channel(name) in metrics]
+    known = [name for name in channels if without_channel(name, channels) in metrics]
     if "dice" not in metrics or not known:
         return ""
-    without = ", ".join(f"{metrics[without_channel(name)]:.3f} without {name}" for name in known)
+    without = ", ".join(f"{metrics[without_channel(name, channels)]:.3f} without {name}" for name in known)
     return f"the Dice is {metrics['dice']:.3f} with the channels that each has, {without}"

@@ -56,7 +56,7 @@ def with_ablations(
         dice = np.array(values["dice"], float)
         dice[holders] = math.nan
         dice[wanted] = reduced.single.values.get("dice", math.nan)
-        values[without_channel(channel)] = dice.tolist()
+        values[without_channel(channel, channels)] = dice.tolist()
     return fedward.Scores(replace(single, values=values))
 
 

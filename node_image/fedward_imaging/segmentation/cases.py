@@ -45,7 +45,8 @@ Item: TypeAlias = Callable[[], dict[str, Any]]
 
 image: float32 (channels, X, Y, Z); label: (1, X, Y, Z), the parts of `region_codes`; parts: uint8 (parts, regions), 0,
 `INSIDE` or `UNKNOWN`; indices: voxels of each part; spacing: millimetres between voxels; origin: the scan's own grid;
-truth: for `original_parts`; absent: the positions of the channels that it lacks.
+truth: for `original_parts`; absent: the positions of the channels that it lacks; dice_only: it has no mask,
+in a data set whose masks have undrawn slices.
 """
 
 
@@ -134,7 +135,8 @@ class _Case:
         )
         geometry = {"spacing": arrays["spacing"].tolist(), "origin": origin}
         absent = tuple(arrays["absent"].tolist())
-        return {**tensors, **geometry, "indices": list(indices), "truth": arrays["truth"], "absent": absent}
+        scoring = {"truth": arrays["truth"], "dice_only": bool(arrays["dice_only"].any())}
+        return {**tensors, **geometry, **scoring, "indices": list(indices), "absent": absent}
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +177,8 @@ def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:
     return {
         "image": prepared.image.numpy(),
         "absent": np.array(prepared.absent, np.intp),
+        # The drawn cases have no distances, so a mean would be that of the false findings in healthy scans alone.
+        "dice_only": np.array([folder.skips_slices and scan.slices is None and truth.shape[2] > 1]),
         "label": label,
         "parts": parts,
         "centres": np.concatenate(centres),

@@ -164,7 +164,8 @@ def _measure(
             ballot.add(region, _voxels(truth, parts[:, index] == INSIDE), found.mask(index), is_known)
     postprocess(found, network, plan)
     excess = Excess()
-    scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess) | excess.shares()
+    scores = score_segmentation(found, truth, parts, case["origin"].spacing, plan, excess)
+    scores = (_only_dice(scores) if case.get("dice_only") else scores) | excess.shares()
     return _Measured(scores, found.confidences(region_names(plan.data)), ballot)
 
 
@@ -194,9 +195,11 @@ def score_segmentation(
                 yield names[index], drawn, predicted
 
     scores = score_regions(names, masks(), spacing, plan.evaluation.most_metrics, plan.evaluation.surface_tolerance)
-    if _has_no_surface(truth, parts):
-        return {name: value for name, value in scores.items() if name.startswith("dice")}
-    return scores
+    return _only_dice(scores) if _has_no_surface(truth, parts) else scores
+
+
+def _only_dice(scores: dict[str, float]) -> dict[str, float]:
+    return {name: value for name, value in scores.items() if name.startswith("dice")}
 
 
 def _has_no_surface(truth: NDArray[Any], parts: NDArray[np.uint8]) -> bool:

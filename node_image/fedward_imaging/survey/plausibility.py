@@ -105,6 +105,12 @@ def _labels(folder: Folder, targets: Sequence[str], cases: _Cases) -> Iterator[N
     empty = [case for case in cases if not case.measurement.voxels.any()]
     remedy = "Keep the cases that show nothing to segment; remove those that nobody has labelled yet."
     if folder.skips_slices and len(cases[0].measurement.spacing) == 3:
+        # A scan without a mask file is declared to show nothing, so all of its slices are learnt and scored.
+        blank = {case.name for case in folder.cases if case.is_blank}
+        healthy = [case for case in empty if case.name in blank]
+        message = "scans without a mask are learnt and scored as showing nothing"
+        yield from _about(healthy, NoticeCode.LABEL_MAP_EMPTY, message, remedy)
+        empty = [case for case in empty if case.name not in blank]
         remedy = (
             'Because of "emptySlices": "undrawn", an empty mask file is neither learnt nor scored. Draw or remove it.'
         )

@@ -167,8 +167,9 @@ def _key(settings: object, case: Case) -> str:
         return ""
     # Unlike the time of modification, that of the last change cannot be set back by a copy.
     versions = [(each.st_size, each.st_mtime_ns, each.st_ctime_ns) for each in files]
-    parts = (case.name, case.images, case.label, case.masks, case.classes, case.fault, case.skips_slices)
-    return hashlib.sha256(ascii((settings, parts, versions)).encode()).hexdigest()
+    # Every field counts, also one that is added later, except those that only place the case in a split or a table.
+    as_read = replace(case, patient=None, side=None, aliases=(), lines=(), table=None)
+    return hashlib.sha256(ascii((settings, as_read, versions)).encode()).hexdigest()
 
 
 def _facts(checked: Checked[Any]) -> dict[str, Any]:

@@ -33,9 +33,13 @@ AUXILIARY = (*EXCESS, *DOUBTS)
 _WITHOUT = "without_"
 
 
-def without_channel(channel: str) -> str:
-    """Return the name of a case's mean Dice when one of `data.modalities` is left out."""
-    return metric_name(_WITHOUT + channel)
+def without_channel(channel: str, channels: Sequence[str] = ()) -> str:
+    """Return the name of a case's mean Dice when one of the `channels` of `data.modalities` is left out.
+
+    A metric's name has only Latin letters. If that makes two channels alike, all are named by their positions.
+    """
+    are_distinct = len({metric_name(_WITHOUT + each) for each in channels}) == len(channels)
+    return metric_name(_WITHOUT + channel) if are_distinct else f"{_WITHOUT}channel_{channels.index(channel)}"
 
 
 def auxiliary_among(names: Collection[str]) -> set[str]:

@@ -17,6 +17,7 @@ from fedward_imaging.segmentation.validation import score_cases
 from fedward_imaging.survey import survey
 from fedward_protocol.datasets.inspection import pack_statistics, unpack_statistics
 from fedward_protocol.reasons import RefusedError
+from fedward_protocol.scores.region_metrics import without_channel
 
 pytestmark = pytest.mark.torch
 CHANNELS = ("t1c", "t1n", "t2w", "t2f")
@@ -83,6 +84,29 @@ def test_only_a_job_that_trains_for_it_uses_such_cases(tmp_path, dropout, skippe
     plan = a_plan(training={"patch": [16, 16, 16], "channelDropout": dropout})
 
     assert load_cases([without_t1c(tmp_path, NAMES[:2])], plan, 1).skipped == skipped
+
+
+def test_the_cache_does_not_keep_a_case_after_a_misnamed_file_has_arrived(tmp_path, monkeypatch):
+    monkeypatch.setenv("FEDWARD_CACHE_FOLDER", str(tmp_path / "cache"))
+    plan = a_plan(training={"patch": [16, 16, 16], "channelDropout": 0.15})
+    root = without_t1c(tmp_path / "data", NAMES[:1])
+    assert load_cases([root], plan, 1, tmp_path).skipped == 0
+
+    save(root / "case_0/case_0-t1post.nii.gz", ct("late", liver()))
+
+    assert load_cases([root], plan, 1, tmp_path).skipped == 1
+
+
+@pytest.mark.parametrize(
+    ("channels", "metrics"),
+    [
+        (("t1c", "动脉期"), ["without_t1c", "without____"]),
+        (("动脉期", "静脉期"), ["without_channel_0", "without_channel_1"]),
+        (("b+", "b*"), ["without_channel_0", "without_channel_1"]),
+    ],
+)
+def test_each_channel_has_its_own_metric(channels, metrics):
+    assert [without_channel(name, channels) for name in channels] == metrics
 
 
 def test_a_missing_channel_is_always_zero_and_the_others_are_by_chance(tmp_path):

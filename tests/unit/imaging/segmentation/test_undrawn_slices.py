@@ -131,6 +131,19 @@ def test_the_dice_is_that_of_the_complete_mask_and_distances_are_not_reported(tm
     assert "hd95" not in scores
 
 
+def test_a_healthy_scan_without_a_mask_is_scored_but_adds_no_distance(tmp_path):
+    paths = {"scanPath": "imagesTr/{case}_0000.nii.gz", "maskPath": "labelsTr/{case}.nii.gz"}
+    root = sparse_site(tmp_path, organ(THIRDS), missingMasks="empty", **paths)
+    (root / "labelsTr/case_0.nii.gz").unlink()
+
+    healthy = load_cases([root], PLAN, 1).listed[0].kept()
+    scores = score_case(constant_network(5), healthy, PLAN)
+
+    assert scores["dice"] == 0
+    assert "hd95" not in scores
+    assert "emptySlices" not in notices(root)["LabelMapEmpty"].remedy
+
+
 @pytest.mark.parametrize(("activation", "outputs"), [("sigmoid", 1), ("softmax", 2)])
 def test_the_loss_is_that_of_the_known_slices_alone(activation, outputs):
     training = a_plan(["liver"], activation=activation).training
