@@ -148,10 +148,14 @@ class RefusedError(Exception):
 
     Attributes:
         reason: the code from the table.
-        detail: what exactly was wrong, and what to do; may be empty.
+        cause: what exactly was wrong; may be empty.
+        remedy: what to do, if it is given apart from the cause.
+        detail: the cause and the remedy as one text.
     """
 
-    def __init__(self, reason: Reason, detail: str = "") -> None:
+    def __init__(self, reason: Reason, detail: str = "", remedy: str = "") -> None:
         self.reason = reason
-        self.detail = detail
-        super().__init__(f"{describe(reason)}: {detail}" if detail else describe(reason))
+        self.cause = detail
+        self.remedy = remedy
+        self.detail = f"{detail}; {remedy}" if remedy else detail
+        super().__init__(f"{describe(reason)}: {self.detail}" if detail else describe(reason))

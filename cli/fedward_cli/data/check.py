@@ -12,7 +12,7 @@ from typing import Any
 from fedward_cli.data.options import Progress, no_progress
 from fedward_cli.errors import InputError
 from fedward_imaging.datasets.discovery.conventions import is_named_scan, mentions_masks
-from fedward_imaging.datasets.refusals import descriptions_for, explain
+from fedward_imaging.datasets.refusals import at_site, descriptions_for
 from fedward_imaging.datasets.splits.notices import Notice
 from fedward_imaging.survey import Survey, survey
 from fedward_imaging.survey.brightness import compare_patterns
@@ -67,11 +67,11 @@ def check_folders(
                 folder, data, threads=threads, targets=targets, any_task=True, progress=advance, may_lack_channels=True
             )
         except RefusedError as refused:
-            message, _, advice = explain(refused).partition("; ")
-            remedy = advice or "correct this and check again; no case can be used until then"
-            problem = Notice(refused.reason, 0, message, remedy, setting=descriptions_for(refused))
+            shown = at_site(refused)
+            remedy = shown.remedy or "correct this and check again; no case can be used until then"
+            problem = Notice(refused.reason, 0, shown.cause, remedy, setting=descriptions_for(refused))
             if refused.reason == Reason.DATASET_FORMAT_UNKNOWN and (advice := _parent_advice(folder)):
-                problem = Notice(refused.reason, 0, message, advice)
+                problem = Notice(refused.reason, 0, shown.cause, advice)
             surveys[folder] = Survey(Inspection(), None, [], [problem])
     statistics = {str(folder): each.statistics for folder, each in surveys.items() if each.statistics}
     # A column that lists findings has become a target for each.

@@ -18,7 +18,7 @@ from fedward_cli.errors import InputError
 from fedward_imaging.datasets.cases import VALIDATION, Case, Checked, Folder, Notice
 from fedward_imaging.datasets.dataset import normal_name
 from fedward_imaging.datasets.opening import CheckedDataset, open_dataset, scan_reader
-from fedward_imaging.datasets.refusals import explain
+from fedward_imaging.datasets.refusals import at_site, explain
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.survey.classes import classes_beside
 from fedward_imaging.survey.site import problems_of
@@ -139,8 +139,9 @@ def _classes(source: Path, folder: Folder, layout: str) -> tuple[Classes | None,
         classified = classes_beside(source, layout)
         return Classes(classified) if classified else None, []
     except RefusedError as refused:
-        message, _, remedy = explain(refused).partition("; ")
-        return None, [Notice(NoticeCode.FILES_UNUSED, 1, f"the table of labels is not copied: {message}", remedy)]
+        shown = at_site(refused)
+        message = f"the table of labels is not copied: {shown.cause}"
+        return None, [Notice(NoticeCode.FILES_UNUSED, 1, message, shown.remedy)]
 
 
 def _check_numbers(sites: int, shares: Sequence[float] | None, test: float) -> None:

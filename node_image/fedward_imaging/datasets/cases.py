@@ -102,8 +102,8 @@ class Case:
         label: the label map, if there is one.
         masks: instead of a label map, a file for each label.
         patient: if the data set declares it.
-        side: "training", "validation", "test" or "" for left out, if the data set declares it.
-        fault: the reason and detail why the files do not make a case.
+        side: its split, if the data set declares it: "training", "validation", "test" or "" for left out.
+        fault: the arguments of the `RefusedError` that says why the files do not make a case.
         classes: for classification, its class of each target for which that is known.
         lines: those of its rows in the table of labels.
         table: that table.
@@ -123,7 +123,7 @@ class Case:
     masks: Mapping[str, Volume] = field(default_factory=dict)
     patient: str | None = None
     side: str | None = None
-    fault: tuple[Reason, str] | None = None
+    fault: tuple[Reason, str] | tuple[Reason, str, str] | None = None
     classes: Mapping[str, str] = field(default_factory=dict)
     lines: tuple[int, ...] = ()
     aliases: tuple[str, ...] = ()

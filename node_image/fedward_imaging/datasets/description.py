@@ -129,17 +129,18 @@ class Description:
         return sorted(_placeholders(self.scan_paths) & _placeholders(self.mask_paths) - {CHANNEL})
 
 
-def invalid(detail: str) -> RefusedError:
+def invalid(detail: str, remedy: str = "") -> RefusedError:
     """Return the error for a dataset.json that cannot be followed."""
-    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}")
+    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{DESCRIPTION} {detail}", remedy)
 
 
 def find_description(root: Path, files: Sequence[Path]) -> Description:
     """Read the topmost dataset.json among a folder's files."""
     paths = sorted((path for path in files if path.name == DESCRIPTION), key=lambda path: len(path.parts))
     if len(paths) > 1 and len(paths[0].parts) == len(paths[1].parts):
-        detail = "the folder holds several data sets with a dataset.json each; give the folder of one of them"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = "the folder holds several data sets with a dataset.json each"
+        remedy = "give the folder of one of them"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return read_description(paths[0]) if paths else Description(root)
 
 
@@ -188,8 +189,8 @@ def _refusal(error: ValidationError) -> RefusedError:
         key = _COLUMN_KEYS[within[0]]
     fault = first.get("ctx", {}).get("error")
     if isinstance(fault, FieldError):
-        return invalid(fault.cause(key))
-    return invalid(f'has a value of "{key}" that cannot be read; correct or remove it')
+        return invalid(fault.cause(key), fault.remedy)
+    return invalid(f'has a value of "{key}" that cannot be read', "correct or remove it")
 
 
 @cache
@@ -210,7 +211,7 @@ def _check_spelling(document: dict[str, Any]) -> None:
             meant = spellings[close[0]]
             is_pattern = any(f"{{{name}}}" in str(document[key]) for name in PLACEHOLDERS)
             if meant not in _PATH_KEYS or is_pattern or (lists_cases and meant not in document):
-                raise invalid(f'has the key "{key[:64]}"; spell it "{meant}"')
+                raise invalid(f'has the key "{key[:64]}"', f'spell it "{meant}"')
 
 
 def _placeholders(patterns: Sequence[PathPattern]) -> set[str]:
@@ -219,10 +220,10 @@ def _placeholders(patterns: Sequence[PathPattern]) -> set[str]:
 
 def _check_paths(description: Description) -> None:
     if description.case_tables and (description.scan_paths or description.mask_paths):
-        raise invalid('has both a "caseTable" and patterns of paths; keep one of the two')
+        raise invalid('has both a "caseTable" and patterns of paths', "keep one of the two")
     if description.mask_paths and not description.scan_paths:
-        raise invalid('has a "maskPath" without a "scanPath"; add one, such as "images/{case}.png"')
+        raise invalid('has a "maskPath" without a "scanPath"', 'add one, such as "images/{case}.png"')
     if LABEL in _placeholders(description.scan_paths):
-        raise invalid('has {label} in "scanPath", which only masks have; write {class} for the class of a scan')
+        raise invalid('has {label} in "scanPath", which only masks have', "write {class} for the class of a scan")
     if description.mask_paths and not description.shared_placeholders:
-        raise invalid('has a "scanPath" and a "maskPath" without a common placeholder; write {case} in both')
+        raise invalid('has a "scanPath" and a "maskPath" without a common placeholder', "write {case} in both")

@@ -120,10 +120,10 @@ def _labels(declared: Any) -> tuple[Labels, int]:
         labels[name] = labels.get(name, frozenset()) | values
     ignored = labels.get(IGNORE, frozenset())
     if any(values & ignored for name, values in labels.items() if name != IGNORE):
-        raise FieldError('gives "ignore" the value of another label; give it its own')
+        raise FieldError('gives "ignore" the value of another label', "give it its own")
     background = max(backgrounds, default=0)
     if len(backgrounds) > 1 or (background and any(background in values for values in labels.values())):
-        raise FieldError("gives the background several values, or that of a label; give it one of its own")
+        raise FieldError("gives the background several values, or that of a label", "give it one of its own")
     return {name: frozenset(value or background for value in values) for name, values in labels.items()}, background
 
 
@@ -138,9 +138,9 @@ def _paths(declared: Any, placeholder: str) -> tuple[PathPattern, ...]:
         try:
             patterns += [PathPattern.parse(text, {placeholder: name.strip()} if name.strip() else {}) for text in texts]
         except PatternError as error:
-            raise FieldError(f"has a {KEY} that {error}") from None
+            raise FieldError(f"has a {KEY} that {error.cause}", error.remedy) from None
     if len({placeholder in pattern.placeholders for pattern in patterns}) > 1:
-        raise FieldError(f"gives a {placeholder} in only some patterns of {KEY}; give it in all of them")
+        raise FieldError(f"gives a {placeholder} in only some patterns of {KEY}", "give it in all of them")
     return tuple(patterns)
 
 
@@ -181,7 +181,7 @@ def _ending(declared: Any) -> str:
         return ""
     ending = "." + str(declared).strip().lower().removeprefix(".")
     if ending not in ENDINGS:
-        raise FieldError(f"has a {KEY} that cannot be read; use one of {', '.join(ENDINGS)}")
+        raise FieldError(f"has a {KEY} that cannot be read", f"use one of {', '.join(ENDINGS)}")
     return ending
 
 

@@ -6,9 +6,9 @@ The error of a case may travel to the hub, so it never names a file.
 from __future__ import annotations
 
 import logging
-from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from statistics import mode
 from typing import Any, Generic
 
 from fedward_imaging.datasets.cases import SPLITS, TEST, TRAINING, VALIDATION, Case, Checked, Folder, Notice, T
@@ -81,7 +81,9 @@ def cases_of_job(checked: CheckedDataset[T]) -> Split[T]:
     training = _in_split(listed, TRAINING)
     # A private job goes on, because this refusal would show that the only such patient is held out.
     if not (training or selection.is_external or selection.counts_empty_targets):
-        raise RefusedError(Reason.DATASET_EMPTY, "no training case has one of the job's classes; add labels or classes")
+        raise RefusedError(
+            Reason.DATASET_EMPTY, "no training case has one of the job's classes", "add labels or classes"
+        )
     held_out = [split for split in (VALIDATION, TEST) if _in_split(members, split)]
     return Split(
         training=[each.kept for each in training],
@@ -117,8 +119,8 @@ def _count_skipped(read: Sequence[Checked[Any]], data: Data) -> int:
     if problems and data.unreadable_cases == "stop":
         raise problems[0]
     if len(problems) == len(read):
-        reason, detail = Counter((each.reason, each.detail) for each in problems).most_common(1)[0][0]
-        raise RefusedError(reason, f"none of {len(read)} cases can be used: {detail}")
+        reason, cause, remedy = mode((each.reason, each.cause, each.remedy) for each in problems)
+        raise RefusedError(reason, f"none of {len(read)} cases can be used: {cause}", remedy)
     return len(problems)
 
 

@@ -31,14 +31,15 @@ def read_text(
         if not path.is_file():
             raise FileNotFoundError
         if path.stat().st_size > most_bytes:
-            raise RefusedError(reason, f"{path.name} is larger than the limit of {most_bytes >> 20} MiB; shorten it")
+            raise RefusedError(reason, f"{path.name} is larger than the limit of {most_bytes >> 20} MiB", "shorten it")
         return decode(path.read_bytes())
     except OSError as error:
-        detail = f"{path.name} cannot be opened ({type(error).__name__}); make it a readable file"
-        raise RefusedError(reason, detail) from error
+        cause = f"{path.name} cannot be opened ({type(error).__name__})"
+        remedy = "make it a readable file"
+        raise RefusedError(reason, cause, remedy) from error
     except UnicodeDecodeError as error:
         line = error.object[: error.start].count(b"\n") + 1
-        raise RefusedError(reason, f"{path.name} is not UTF-8 at line {line}; save it as UTF-8") from error
+        raise RefusedError(reason, f"{path.name} is not UTF-8 at line {line}", "save it as UTF-8") from error
 
 
 def read_json(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> Any:
@@ -54,18 +55,21 @@ def read_json(path: Path, reason: Reason, most_bytes: int = MOST_BYTES) -> Any:
     except json.JSONDecodeError as error:
         detail = f"is invalid JSON at line {error.lineno}, column {error.colno}: {error.msg}"
         if text[: error.pos].rstrip().endswith(",") and text.startswith(("}", "]"), error.pos):
-            detail += "; remove the comma before it"
+            remedy = "remove the comma before it"
         else:
-            detail += '; check its braces, commas and double quotes against this form: {"a": "text", "b": 1}'
+            remedy = 'check its braces, commas and double quotes against this form: {"a": "text", "b": 1}'
     except _RepeatedKeyError as error:
-        detail = f"repeats a key with another value{_lines_of(error.args[0], text)}; keep one of them"
+        detail = f"repeats a key with another value{_lines_of(error.args[0], text)}"
+        remedy = "keep one of them"
     except RecursionError:
-        detail = f"is nested deeper than the limit of {MOST_LEVELS} levels; flatten it"
+        detail = f"is nested deeper than the limit of {MOST_LEVELS} levels"
+        remedy = "flatten it"
     except ValueError:
-        detail = "holds a number with too many digits; correct it"
+        detail = "holds a number with too many digits"
+        remedy = "correct it"
     else:
         return document
-    raise RefusedError(reason, f"{path.name} {detail}")
+    raise RefusedError(reason, f"{path.name} {detail}", remedy)
 
 
 def _without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

@@ -35,19 +35,17 @@ def wanted_channels(data: Data) -> tuple[str, ...]:
     """
     channels = tuple(map(channel_name, data.modalities))
     if len(set(channels)) < len(channels):
-        detail = (
-            "data.modalities names the same modality twice; for a data set that repeats the name, write "
-            + ", ".join(distinct_channels(channels))
-        )
-        raise RefusedError(Reason.MODALITY_MISSING, detail)
+        remedy = f"for a data set that repeats the name, write {', '.join(distinct_channels(channels))}"
+        raise RefusedError(Reason.MODALITY_MISSING, "data.modalities names the same modality twice", remedy)
     return channels
 
 
 def missing_channels(absent: Iterable[str], own: Sequence[str], offered: Iterable[str]) -> RefusedError:
     """Return the error for a job whose channels a data set lacks. Pictures are offered both in colour and as grey."""
     others = ", ".join(name for name in offered if name not in own)
-    detail = f"data.modalities names {', '.join(absent)}; the data set has {', '.join(own)}"
-    return RefusedError(Reason.MODALITY_MISSING, f"{detail}, or {others}" if others else detail)
+    detail = f"data.modalities names {', '.join(absent)}"
+    remedy = f"the data set has {', '.join(own)}"
+    return RefusedError(Reason.MODALITY_MISSING, detail, f"{remedy}, or {others}" if others else remedy)
 
 
 def normal_name(name: str) -> str:

@@ -186,19 +186,21 @@ class Dataset:
         exclusions = [each.exclusion for each in self.declared()[: len(self.folder.cases)]]
         of_enrolled = set(compress(exclusions, self._is_enrolled))
         if None not in of_enrolled:
-            raise RefusedError(Reason.DATASET_EMPTY, self._why_empty(of_enrolled))
+            raise RefusedError(Reason.DATASET_EMPTY, *self._why_empty(of_enrolled))
         return [is_enrolled and each is None for each, is_enrolled in zip(exclusions, self._is_enrolled, strict=True)]
 
-    def _why_empty(self, exclusions: set[Exclusion | None]) -> str:
+    def _why_empty(self, exclusions: set[Exclusion | None]) -> tuple[str, str]:
+        """Return the cause and the remedy."""
         if Exclusion.SET_ASIDE in exclusions:
-            return 'all cases are set aside; shorten "setAside" in dataset.json'
+            return "all cases are set aside", 'shorten "setAside" in dataset.json'
         if Exclusion.NO_CLASS in exclusions:
-            return "no case of the job has a class; restore the labels, or add some"
+            return "no case of the job has a class", "restore the labels, or add some"
         if unclear := next((each for each in self.opt_outs.objections() if each.held), None):
-            return f"no case can be used because of {unclear.message}"
+            return f"no case can be used because of {unclear.message}", ""
         return (
             f"none of {len(self.folder.cases)} cases can be used: their patients have opted out, or they were added "
-            "or renamed after the job began; restore the data, or start a new job"
+            "or renamed after the job began",
+            "restore the data, or start a new job",
         )
 
 

@@ -32,6 +32,11 @@ _MOST_READINGS = 64
 class PatternError(ValueError):
     """A pattern is malformed. The message gives cause and remedy, and quotes nothing, because it can leave the site."""
 
+    def __init__(self, cause: str, remedy: str) -> None:
+        super().__init__(cause)
+        self.cause = cause
+        self.remedy = remedy
+
 
 @dataclass(frozen=True, slots=True)
 class PathPattern:
@@ -56,17 +61,17 @@ class PathPattern:
         """
         text = text.strip().replace("\\", "/").removeprefix("./")
         if re.match(r"/|[A-Za-z]:/", text) or ".." in text.split("/"):
-            raise PatternError("leads out of the data set; give the path from the folder of dataset.json")
+            raise PatternError("leads out of the data set", "give the path from the folder of dataset.json")
         if not text or text.endswith("/"):
-            raise PatternError("names no files; end it with their name, such as {case}.png")
+            raise PatternError("names no files", "end it with their name, such as {case}.png")
         parts = tuple(filter(None, _WILDCARD.split(stem_of(text.removesuffix(".*")))))
         known = [f"{{{name}}}" for name in PLACEHOLDERS]
         if any(re.search("[{}]", part) and part not in known for part in parts):
-            raise PatternError(f"has an unknown placeholder; use {', '.join(known)} or *")
+            raise PatternError("has an unknown placeholder", f"use {', '.join(known)} or *")
         if any(_is_wildcard(one) and _is_wildcard(other) and one != _ANY_FOLDERS for one, other in pairwise(parts)):
-            raise PatternError("has two placeholders or stars in a row; write the text that separates them")
+            raise PatternError("has two placeholders or stars in a row", "write the text that separates them")
         if sum(map(_is_wildcard, parts)) > _MOST_WILDCARDS:
-            raise PatternError(f"has more than {_MOST_WILDCARDS} placeholders and stars; let one star cover more")
+            raise PatternError(f"has more than {_MOST_WILDCARDS} placeholders and stars", "let one star cover more")
         return cls(parts, ending_of(text), given)
 
     @property

@@ -16,12 +16,14 @@ class ExplainedError(RefusedError):
     """A refusal whose explanation names files, folders or columns, and so stays at the site.
 
     Attributes:
-        explanation: as `detail`, the cause and, after a semicolon, the remedy.
+        site_cause: the cause with these names.
+        site_remedy: the remedy with these names.
     """
 
-    def __init__(self, reason: Reason, detail: str, explanation: str) -> None:
-        super().__init__(reason, detail)
-        self.explanation = explanation
+    def __init__(self, reason: Reason, detail: str, explanation: str, remedy: str = "", site_remedy: str = "") -> None:
+        super().__init__(reason, detail, remedy)
+        self.site_cause = explanation
+        self.site_remedy = site_remedy or remedy
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,9 +53,9 @@ class UndescribedError(ExplainedError):
     def __init__(
         self, cause: str, suggest: Callable[[], Iterable[Choice]], advice: str = "", *, has_masks: bool = True
     ) -> None:
-        detail = f"{cause}; {advice}run `fedward data check` at the site for a description to paste into dataset.json"
-        remedy = "choose one of the lines in braces below, and put it into a file dataset.json in the folder:"
-        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{cause}; {advice}{remedy}")
+        remedy = "run `fedward data check` at the site for a description to paste into dataset.json"
+        site_remedy = "choose one of the lines in braces below, and put it into a file dataset.json in the folder:"
+        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, advice + remedy, advice + site_remedy)
         self.has_masks = has_masks
         self._suggest = suggest
 
@@ -63,9 +65,16 @@ class UndescribedError(ExplainedError):
         return list(self._suggest())
 
 
+def at_site(refused: RefusedError) -> RefusedError:
+    """Return a refusal with the cause and the remedy for the site's own terminal. It must not be raised."""
+    if isinstance(refused, ExplainedError):
+        return RefusedError(refused.reason, refused.site_cause, refused.site_remedy)
+    return refused
+
+
 def explain(refused: RefusedError) -> str:
     """Return the detail of a refusal for the site's own terminal."""
-    return refused.explanation if isinstance(refused, ExplainedError) else refused.detail
+    return at_site(refused).detail
 
 
 def descriptions_for(refused: RefusedError) -> str:
@@ -75,8 +84,7 @@ def descriptions_for(refused: RefusedError) -> str:
 
 def with_example(refused: RefusedError, example: str) -> ExplainedError:
     """Add the names of files to the cause of a refusal, for the site only."""
-    cause, _, remedy = refused.detail.partition("; ")
-    return ExplainedError(refused.reason, refused.detail, f"{cause} ({example}); {remedy}")
+    return ExplainedError(refused.reason, refused.cause, f"{refused.cause} ({example})", refused.remedy)
 
 
 def setting(key: str, value: object) -> str:
@@ -86,6 +94,6 @@ def setting(key: str, value: object) -> str:
 
 def competing(cause: str, settings: Iterable[str]) -> ExplainedError:
     """Return the error for a folder that has several readings, each with the line of dataset.json that chooses it."""
-    detail = f"{cause}; run `fedward data check` at the site for the line of dataset.json that decides"
+    remedy = "run `fedward data check` at the site for the line of dataset.json that decides"
     lines = listed(settings, separator=", or ")
-    return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{cause}; choose in dataset.json with {lines}")
+    return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, f"choose in dataset.json with {lines}")

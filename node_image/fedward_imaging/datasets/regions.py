@@ -48,8 +48,9 @@ def region_codes(
     """
     regions = [{value for name in names for value in labels[name]} for names in _region_labels(labels, data, may_list)]
     if not data.regions and not set() < regions[2] < regions[1] < regions[0]:
-        detail = f"{_known(labels, may_list)}, which is no brain tumour; set data.regions to what to segment"
-        raise RefusedError(Reason.LABEL_CONVENTION, detail)
+        cause = f"{_known(labels, may_list)}, which is no brain tumour"
+        remedy = "set data.regions to what to segment"
+        raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
     rows: dict[int, bytearray] = defaultdict(lambda: bytearray(len(regions)))
     for index, values in enumerate(regions):
         for value in values:
@@ -92,8 +93,9 @@ def _region_labels(labels: Labels, data: Data, may_list: bool) -> list[list[str]
         found = []
         for name in data.regions[region]:
             if label_name(name) not in spellings:
-                detail = f"data.regions.{region} names {name!r}; {_known(labels, may_list)}"
-                raise RefusedError(Reason.LABEL_CONVENTION, detail)
+                cause = f"data.regions.{region} names {name!r}"
+                remedy = f"{_known(labels, may_list)}"
+                raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
             # Synonyms such as necrosis and non-enhancing tumour stay apart where a data set has both.
             found += [name] if name in labels else spellings[label_name(name)]
         regions.append(found)

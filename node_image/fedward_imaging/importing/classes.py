@@ -10,7 +10,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.refusals import explain
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, side_in
+from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table, split_in
 from fedward_imaging.datasets.tables.table import Row, Table
 from fedward_imaging.importing.report import CannotImportError, Report
 from fedward_imaging.importing.state import CASE_NAME
@@ -168,7 +168,7 @@ def _entry(
             raise table.invalid(f"has a class but no patient ID or accession number in line {row.line}; add one")
         return None
     if split is not None:
-        cells[_SPLIT] = side_in(table, row, split)
+        cells[_SPLIT] = split_in(table, row, split)
     return _Entry(f"{table.path} line {row.line}", patient_id, accession, cells)
 
 

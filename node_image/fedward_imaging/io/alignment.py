@@ -33,8 +33,10 @@ def align(file: ImageFile, reference: ImageFile, names: tuple[str, str], finding
         return values
     is_flat = [1 in each.grid.shape for each in (file, reference)]
     if sum(is_flat) == 1 and not file.segments:
-        raise unreadable(f"{names[is_flat.index(True)]} is no 3D image, unlike the rest of its case; export all slices")
-    raise RefusedError(Reason.AFFINE_MISMATCH, _explain(file, reference, *names))
+        raise unreadable(
+            f"{names[is_flat.index(True)]} is no 3D image, unlike the rest of its case", "export all slices"
+        )
+    raise RefusedError(Reason.AFFINE_MISMATCH, *_explain(file, reference, *names))
 
 
 def _by_index(file: ImageFile, reference: ImageFile, findings: set[NoticeCode]) -> NDArray[Any] | None:
@@ -101,29 +103,34 @@ def _shown_size(shape: tuple[int, ...]) -> str:
     return f"{width} × {height} pixels" if slices == 1 else f"{width} × {height} × {slices} voxels"
 
 
-def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> str:
+def _explain(file: ImageFile, reference: ImageFile, name: str, other: str) -> tuple[str, str]:
+    """Return why two files do not fit, and the remedy."""
     values, affine = turn_like(file.values, file.grid.affine, reference.grid.affine)
     shape = values.shape[:3]
     wanted = reference.grid.shape
     has_same_sizes = sorted(shape) == sorted(wanted)
     if has_same_sizes and file.exif_orientation != reference.exif_orientation:
-        return f"{name} and {other} differ in their EXIF orientation; save both upright"
+        return f"{name} and {other} differ in their EXIF orientation", "save both upright"
     if file.is_raster != reference.is_raster:
-        return f"of {name} and {other}, only one has a position in space; save both in one format and size"
+        return f"of {name} and {other}, only one has a position in space", "save both in one format and size"
     if file.segments:
-        return f"the segments do not lie on the voxels of {other}; save them with that image as their source geometry"
+        return (
+            f"the segments do not lie on the voxels of {other}",
+            "save them with that image as their source geometry",
+        )
     if has_same_sizes and file.has_position != reference.has_position:
         lost, kept = (other, name) if file.has_position else (name, other)
         return (
-            f"{lost} has lost the position in its header; if it fits {kept} voxel by voxel, copy the affine: "
-            "nibabel.Nifti1Image(values, other.affine)"
+            f"{lost} has lost the position in its header",
+            f"if it fits {kept} voxel by voxel, copy the affine: nibabel.Nifti1Image(values, other.affine)",
         )
     if shape != wanted:
         remedy = "check that they belong together, and resample one of them to the size of the other"
-        return f"{name} has {_shown_size(shape)}, but {other} has {_shown_size(wanted)}; {remedy}"
+        return f"{name} has {_shown_size(shape)}, but {other} has {_shown_size(wanted)}", remedy
     if _fit(file.values, file.qform, reference.qform, wanted) is not None:
-        return f"{name} and {other} agree in qform but not in sform; if they fit voxel by voxel, copy the sform"
+        return f"{name} and {other} agree in qform but not in sform", "if they fit voxel by voxel, copy the sform"
     apart = distance(affine, reference.grid.affine, wanted)
     return (
-        f"{name} and {other} lie {apart:.1f} mm apart; copy the affine if they fit voxel by voxel, else register them"
+        f"{name} and {other} lie {apart:.1f} mm apart",
+        "copy the affine if they fit voxel by voxel, else register them",
     )

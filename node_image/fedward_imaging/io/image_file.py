@@ -73,18 +73,18 @@ class ImageFile:
         return self.grid.has_position
 
 
-def unreadable(detail: str) -> RefusedError:
+def unreadable(detail: str, remedy: str = "") -> RefusedError:
     """Return the error for a file that cannot be used; `detail` must not name the file."""
-    return RefusedError(Reason.CASE_UNREADABLE, detail)
+    return RefusedError(Reason.CASE_UNREADABLE, detail, remedy)
 
 
 def check_size(shape: Iterable[int]) -> None:
     """Refuse a header's shape before memory is allocated for it."""
     sizes = tuple(map(int, shape))
     if len(sizes) < 2 or min(sizes) < 1:
-        raise unreadable(f"a file has {sizes} voxels and is no 2D or 3D image; export it again")
+        raise unreadable(f"a file has {sizes} voxels and is no 2D or 3D image", "export it again")
     if math.prod(sizes) > MOST_VOXELS:
-        raise unreadable(f"a file declares {sizes} voxels, and the limit is {MOST_VOXELS:,}; crop or resample it")
+        raise unreadable(f"a file declares {sizes} voxels, and the limit is {MOST_VOXELS:,}", "crop or resample it")
 
 
 def with_four_axes(values: NDArray[Any], spatial: int) -> NDArray[Any]:
@@ -104,4 +104,4 @@ def millimetres(unit: str) -> float:
     for length, names in _MILLIMETRES.items():
         if unit.strip().lower().removesuffix("s") in names:
             return length
-    raise unreadable("a file declares an unknown unit of length; use m, cm, mm, um or nm")
+    raise unreadable("a file declares an unknown unit of length", "use m, cm, mm, um or nm")

@@ -68,7 +68,7 @@ def _read_header(stream: BinaryIO) -> dict[str, Any]:
     lines = []
     while line := stream.readline(_LONGEST_HEADER).strip():
         if stream.tell() >= _LONGEST_HEADER:
-            raise unreadable(f"an NRRD header is longer than {_LONGEST_HEADER >> 20} MiB; export the file again")
+            raise unreadable(f"an NRRD header is longer than {_LONGEST_HEADER >> 20} MiB", "export the file again")
         # Given bytes, pynrrd drops all but ASCII from the names of segments.
         try:
             lines.append(line.decode())

@@ -36,7 +36,7 @@ def read_tiff(path: Path, labels: Set[int] | None) -> ImageFile:
             file = read_picture(path, labels)
             return replace(file, values=_as_shown(file.values, page, is_from_pillow=True)) if labels is None else file
         if not is_upright:
-            raise unreadable("a TIFF stack has an orientation tag; save it upright")
+            raise unreadable("a TIFF stack has an orientation tag", "save it upright")
         values = _arrange(_decode(tiff, path, shape), axes)
         if labels is None:
             values = _as_shown(values, page, is_from_pillow=page.compression not in tifffile.TIFF.DECOMPRESSORS)
@@ -83,7 +83,7 @@ def _dimensions(tiff: Any) -> tuple[tuple[int, ...], str]:
     # A stack that was written slice by slice.
     if all(series.shape == first.keyframe.shape for series in tiff.series):
         return (len(tiff.series), *first.shape), f"Z{first.axes}"
-    raise unreadable("a TIFF file holds several images; save each as a file")
+    raise unreadable("a TIFF file holds several images", "save each as a file")
 
 
 def _check_complete(tiff: Any, shape: tuple[int, ...]) -> None:
@@ -117,7 +117,7 @@ def _arrange(values: NDArray[Any], axes: str) -> NDArray[Any]:
     slices = [index for index, axis in enumerate(axes) if axis not in "XYCS"]
     depths = [values.shape[index] for index in slices if values.shape[index] > 1]
     if len(depths) > 1:
-        raise unreadable("a TIFF file holds a series of stacks; save each stack as a file")
+        raise unreadable("a TIFF file holds a series of stacks", "save each stack as a file")
     values = values.transpose(axes.index("X"), axes.index("Y"), *slices, *channels)
     return values.reshape(*values.shape[:2], max(depths, default=1), -1)
 

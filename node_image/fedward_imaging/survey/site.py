@@ -280,11 +280,9 @@ def problems_of(checked: Sequence[Checked[Any]], unopened: int) -> list[Notice]:
     groups = defaultdict(list)
     for each in checked:
         if each.problem is not None:
-            groups[each.problem.reason.value, each.problem.detail].append(each.case)
+            groups[each.problem.reason.value, each.problem.cause, each.problem.remedy].append(each.case)
     problems = []
-    for (code, detail), cases in sorted(groups.items()):
-        # The reader puts its advice after a semicolon.
-        message, _, advice = detail.partition("; ")
+    for (code, message, advice), cases in sorted(groups.items()):
         remedy = advice or _REMEDIES.get(code, _OTHER_REMEDY)
         unread = listed(path.name for case in cases for path in case.unread_images)
         names = tuple(case.name for case in cases)

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedward_protocol.datasets import name_index
-from fedward_protocol.datasets.opt_out_files import FILE, OPT_OUT, SIMILAR
+from fedward_protocol.datasets.opt_out_files import OPT_OUT, SIMILAR
 from fedward_protocol.spreadsheets import decode_text, plain_cell
 
 TABLES = (".csv", ".tsv")
@@ -52,7 +52,7 @@ def dissent_in_file(path: Path) -> str | None:
 
 
 def dissent_in(rows: Sequence[Row]) -> str | None:
-    """Return where a table does not plainly record consent, with the remedy; None if it has no such cell."""
+    """Return where a table does not plainly record consent; None if it has no such cell."""
     first_line, header = max(_top(rows), key=_rank_as_header, default=(0, ()))
     below = [
         (line, cells) for line, cells in rows if line > first_line and any(map(plain_cell, cells)) and cells != header
@@ -62,10 +62,7 @@ def dissent_in(rows: Sequence[Row]) -> str | None:
             continue
         for line, cells in below:
             if not consenting.fullmatch(plain_cell(cells[column]) if column < len(cells) else ""):
-                return (
-                    f"records consent in column {column + 1}, and line {line} does not give it; list the patients "
-                    f"without consent in {FILE} and remove the column, or rename it if it means something else"
-                )
+                return f"records consent in column {column + 1}, and line {line} does not give it"
     return None
 
 

@@ -39,8 +39,8 @@ _YES_OR_NO = re.compile(r"y(es)?|no?|true|false|[01x]|ja|nein|wahr|falsch|", re.
 class UnreadableOptOutsError(RefusedError):
     """It is not known whom to leave out. The detail quotes neither a line nor a file's whole name."""
 
-    def __init__(self, detail: str) -> None:
-        super().__init__(Reason.DATASET_UNREADABLE, detail)
+    def __init__(self, detail: str, remedy: str = "") -> None:
+        super().__init__(Reason.DATASET_UNREADABLE, detail, remedy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,8 +86,8 @@ def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
     try:
         found = find_lists(root, is_deep=known is None, endings=TABLES)
     except OSError as error:
-        detail = f"the data set's folder cannot be searched for {FILE} ({error.strerror}); check its permissions"
-        raise UnreadableOptOutsError(detail) from error
+        detail = f"the data set's folder cannot be searched for {FILE} ({error.strerror})"
+        raise UnreadableOptOutsError(detail, "check its permissions") from error
     lists = set(filter(may_be_opt_out_list, found))
     for path in found:
         if path not in lists and (dissent := dissent_in_file(root / path)):
@@ -100,26 +100,29 @@ def read_opt_outs(root: Path, known: Iterable[Path] | None = None) -> OptOuts:
 def unconsented(table: Path, dissent: str) -> UnreadableOptOutsError:
     """Return the error for a table that denies consent. An unusual file name is not shown: it may be a person's."""
     is_usual = table.stem.lower() in ("labels", "patients", "participants", "metadata", "consent")
-    return UnreadableOptOutsError(f"{table.name if is_usual else f'a table *{table.suffix}'} {dissent}")
+    remedy = (
+        f"list the patients without consent in {FILE} and remove the column, or rename it if it means something else"
+    )
+    return UnreadableOptOutsError(f"{table.name if is_usual else f'a table *{table.suffix}'} {dissent}", remedy)
 
 
 def _text_of(root: Path, path: Path) -> str:
     shown = shown_name(path)
     remove = "move the file out of the data set"
     if not OPT_OUT.search(str(path)):
-        raise UnreadableOptOutsError(f"{shown} may list opt-outs; if so, put its names into {FILE}, and {remove}")
-    unread = f"{shown} may hold opt-outs in a form that is not read; save them as plain text in {FILE}, and {remove}"
+        raise UnreadableOptOutsError(f"{shown} may list opt-outs", f"if so, put its names into {FILE}, and {remove}")
+    unread = f"{shown} may hold opt-outs in a form that is not read", f"save them as plain text in {FILE}, and {remove}"
     if path.suffix.lower() in DOCUMENTS:
-        raise UnreadableOptOutsError(unread)
+        raise UnreadableOptOutsError(*unread)
     try:
         return decode_text((root / path).read_bytes())
     except OSError as error:
-        detail = f"{shown} cannot be read ({error.strerror}); give it the permissions of the scans"
-        raise UnreadableOptOutsError(detail) from None
+        detail = f"{shown} cannot be read ({error.strerror})"
+        raise UnreadableOptOutsError(detail, "give it the permissions of the scans") from None
     except UnicodeError:
         is_named_as_text = path.suffix.lower() in TEXTS
-        detail = f"{shown} is no text file; save it as UTF-8" if is_named_as_text else unread
-        raise UnreadableOptOutsError(detail) from None
+        cause, remedy = (f"{shown} is no text file", "save it as UTF-8") if is_named_as_text else unread
+        raise UnreadableOptOutsError(cause, remedy) from None
 
 
 def _lines(file: str, content: str) -> Iterator[Line]:
@@ -141,7 +144,7 @@ def _lines(file: str, content: str) -> Iterator[Line]:
         name = "".join(cells[column : column + 1]) if is_in_table else next(filter(None, cells), text)
         if name_index.ROUNDED.fullmatch(name) or name_index.ROUNDED.fullmatch(text):
             detail = f"{file} has a name in line {number} that a spreadsheet has rounded to a number such as 1.2E+11"
-            raise UnreadableOptOutsError(f"{detail}; format the column as text, and fill it again")
+            raise UnreadableOptOutsError(detail, "format the column as text, and fill it again")
         others = [without_decimals(cell) for cell in cells if cell not in ("", name)]
         if is_in_table:
             others = [cell for cell in others if not SHORT_NUMBER.fullmatch(cell)]
@@ -155,7 +158,7 @@ def _cells(line: str, place: str) -> list[str]:
     try:
         cells = next(csv.reader([line], delimiter=delimiter, skipinitialspace=True), [])
     except csv.Error:
-        raise UnreadableOptOutsError(f"{place} is too long; write one name in each line") from None
+        raise UnreadableOptOutsError(f"{place} is too long", "write one name in each line") from None
     return [plain_cell(cell) for cell in cells] or [""]
 
 
@@ -174,4 +177,4 @@ def _refuse_table_of_answers(file: str, header: Sequence[str], rows: Sequence[Se
         answers = {row[column].casefold() if column < len(row) else "" for row in rows}
         if _CONSENT.search(heading) and len(answers) > 1 and all(map(_YES_OR_NO.fullmatch, answers)):
             detail = f"{file} says in column {column + 1} that only some of its patients have opted out"
-            raise UnreadableOptOutsError(f"{detail}; list only those")
+            raise UnreadableOptOutsError(detail, "list only those")

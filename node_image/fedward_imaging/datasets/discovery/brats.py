@@ -81,11 +81,9 @@ def _with_childrens_labels(folder: Folder) -> Folder:
         )
         return replace(folder, notices=notices)
     if len(children) < len(folder.cases):
-        detail = (
-            "paediatric BraTS cases with four labels lie among cases whose values mean something else; "
-            'keep them apart, or relabel them and give "labels" in a dataset.json'
-        )
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = "paediatric BraTS cases with four labels lie among cases whose values mean something else"
+        remedy = 'keep them apart, or relabel them and give "labels" in a dataset.json'
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return replace(folder, labels=_CHILDREN)
 
 

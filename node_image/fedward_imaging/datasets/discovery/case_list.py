@@ -137,7 +137,7 @@ def _channels(entries: Sequence[Entry], description: Description) -> tuple[str, 
     common = sorted(name or UNNAMED_CHANNEL for name, count in counts.items() if 2 * count > len(entries))
     channels = tuple(description.channels.values()) or tuple(dict.fromkeys(given or common))
     if not channels or counts.keys().isdisjoint({"", *channels}):
-        refused = invalid('gives no channel that most scans have; correct {channel} or "channel_names"')
+        refused = invalid("gives no channel that most scans have", 'correct {channel} or "channel_names"')
         raise with_example(refused, f"the files give {', '.join(sorted(counts)[:5])}")
     return channels
 
@@ -147,7 +147,7 @@ def _images(entry: Entry, channels: Sequence[str], description: Description) -> 
     for channel, path in entry.scans:
         if files.setdefault(channel, path) != path and channel in ("", *channels):
             both = " and ".join(relative_path(description.folder, each) for each in (files[channel], path))
-            refused = invalid("gives a case two files for one channel; tell them apart by their case or channel")
+            refused = invalid("gives a case two files for one channel", "tell them apart by their case or channel")
             raise with_example(refused, both)
     if "" in files:
         numbers = description.channels or dict(enumerate(channels))

@@ -18,10 +18,10 @@ from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, LABEL, PATIENT, SPLIT
 from fedward_imaging.datasets.tables import columns
-from fedward_imaging.datasets.tables.label_table import read_label_table, side_in
+from fedward_imaging.datasets.tables.label_table import read_label_table, split_in
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table
-from fedward_imaging.datasets.tables.table_search import are_sides, declared_tables, readable_tables, table_side
+from fedward_imaging.datasets.tables.table_search import are_splits, declared_tables, readable_tables, table_split
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed
@@ -56,7 +56,7 @@ class _Images:
         found = self.find(table, columns.identifier_in(table, row, column), is_mask=is_mask)
         if len(found) > 1:
             detail = f"has a name in line {row.line} that fits {len(found)} files"
-            raise table.invalid(f"{detail}; give the file with its folder and ending")
+            raise table.invalid(detail, "give the file with its folder and ending")
         return found[0] if found else None
 
 
@@ -70,13 +70,13 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
     """
     images = _Images(description.folder, files)
     paths = declared_tables(files, description, description.case_tables, "caseTable")
-    are_splits = len(paths) > 1 and are_sides(description.folder, paths)
+    is_one_per_split = len(paths) > 1 and are_splits(description.folder, paths)
     entries: dict[object, Entry] = {}
     lost = []
     for path in paths:
         table = read_label_table(path, [MASK, description.mask_column or MASK, *description.columns.values()])
         positions = _columns(table, description)
-        side = table_side(description.folder, path) if are_splits else None
+        split = table_split(description.folder, path) if is_one_per_split else None
         for row in table.rows:
             scan = images.only(table, row, positions[IMAGE], is_mask=False)
             has_mask = bool(columns.class_in(row.cells[positions[MASK]]))
@@ -84,20 +84,20 @@ def tabled_cases(description: Description, files: Sequence[Path]) -> CaseList:
             if scan is None or scan == mask or (has_mask and mask is None):
                 lost.append(f"{path.name}, line {row.line}")
                 continue
-            values = ({SPLIT: side} if side else {}) | _values(table, row, positions)
+            values = ({SPLIT: split} if split else {}) | _values(table, row, positions)
             channel = channel_of(values.pop(CHANNEL, ""), description)
             label = values.pop(LABEL, "")
             if (mask and LABEL in positions and not label) or (channel and CASE not in values):
-                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}; fill it in')
+                raise table.invalid(f'lacks the "{MASK_LABEL}" or the "case" in line {row.line}', "fill it in")
             entry = entries.setdefault((values.get(PATIENT), values[CASE]) if channel else scan, Entry(values))
             if entry.values != values:
-                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}; keep one")
+                raise table.invalid(f"gives a scan another case, patient or split in line {row.line}", "keep one")
             if (channel, scan) not in entry.scans:
                 entry.scans.append((channel, scan))
             if mask and (label, mask) not in entry.masks:
                 entry.masks.append((label, mask))
     if not entries:
-        raise table.invalid("has no row whose image and mask are in the folder; give their paths from the table")
+        raise table.invalid("has no row whose image and mask are in the folder", "give their paths from the table")
     found = list_cases(list(entries.values()), description, listed(path.name for path in paths))
     message = "rows of the table of cases name a file that is not in the folder, and are left out"
     notices = notice_about(lost, NoticeCode.CASE_COUNT_DIFFERS, message, "Add the files, or correct the rows.")
@@ -162,8 +162,9 @@ def _linked_columns(table: Table, images: _Images) -> list[tuple[str, str]]:
 def _columns(table: Table, description: Description) -> dict[str, int]:
     names = {IMAGE: description.columns.get("scan", IMAGE), MASK: description.mask_column or MASK}
     if not all(columns.has_column(table, name) for name in names.values()):
-        detail = 'lacks the column "image" or "mask"; give their names as "scanColumn" and "maskColumn" in dataset.json'
-        raise columns.ColumnMissingError(table, detail)
+        cause = 'lacks the column "image" or "mask"'
+        remedy = 'give their names as "scanColumn" and "maskColumn" in dataset.json'
+        raise columns.ColumnMissingError(table, cause, remedy)
     names |= {CHANNEL: CHANNEL, LABEL: MASK_LABEL, CASE: CASE}
     positions: dict[str, int | None] = {
         role: columns.declared_column(table, name, role)
@@ -183,5 +184,5 @@ def _values(table: Table, row: Row, positions: dict[str, int]) -> dict[str, str]
     roles = [role for role in (PATIENT, CASE, CHANNEL, LABEL) if role in positions]
     values = {role: columns.identifier_in(table, row, positions[role]) for role in roles}
     if SPLIT in positions:
-        values[SPLIT] = side_in(table, row, positions[SPLIT])
+        values[SPLIT] = split_in(table, row, positions[SPLIT])
     return {role: value for role, value in values.items() if columns.class_in(value)}

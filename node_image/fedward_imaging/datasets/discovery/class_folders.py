@@ -12,7 +12,7 @@ from fedward_imaging.datasets.cases import Case
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits.patient_folders import MANY_PATIENTS, are_parts
-from fedward_imaging.datasets.splits.split_names import is_container, side_within
+from fedward_imaging.datasets.splits.split_names import is_container, split_within
 from fedward_imaging.datasets.tables.columns import class_in
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of
 from fedward_protocol.datasets.classes import class_name
@@ -47,7 +47,7 @@ def with_folder_classes(
             for path in paths
         ]
         if all(level == len(path) for level, path in zip(levels, paths, strict=True)):
-            raise invalid('has "classFolders" in which no scan lies; give the names of the folders of classes')
+            raise invalid('has "classFolders" in which no scan lies', "give the names of the folders of classes")
     else:
         paths = _without_outer_folders(paths, classes)
         levels = [_class_level(paths, classes)] * len(paths)
@@ -60,12 +60,12 @@ def with_folder_classes(
 
 
 def _without_outer_folders(paths: Sequence[_Folders], classes: Sequence[str]) -> list[_Folders]:
-    """Remove the one folder of an unpacked archive, and those of folds, parts and sides."""
+    """Remove the one folder of an unpacked archive, and those of folds, parts and splits."""
     while names := sorted({path[0] for path in paths if path}):
         is_archive = len(names) == 1 and all(len(path) > 1 for path in paths)
-        are_sides = len({side_within(name) for name in names} - {None}) == len(names) > 1
+        are_splits = len({split_within(name) for name in names} - {None}) == len(names) > 1
         are_classes = not set(map(class_name, classes)).isdisjoint(map(class_name, names))
-        if not (is_archive or (not are_classes and (are_sides or (len(names) > 1 and are_parts(names))))):
+        if not (is_archive or (not are_classes and (are_splits or (len(names) > 1 and are_parts(names))))):
             break
         paths = [path[1:] for path in paths]
     return list(paths)

@@ -15,7 +15,7 @@ from fedward_imaging.datasets.cases import Case, Folder
 from fedward_imaging.datasets.description import DESCRIPTION, Description
 from fedward_imaging.datasets.discovery.class_folders import with_folder_classes
 from fedward_imaging.datasets.path_patterns import CLASS
-from fedward_imaging.datasets.refusals import ExplainedError, explain, setting
+from fedward_imaging.datasets.refusals import ExplainedError, at_site, setting
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, NoScanNamedError, check_header, layout_of
 from fedward_imaging.datasets.tables.row_index import RowIndex
@@ -85,21 +85,22 @@ def _in_folders(folder: Folder, wanted: Wanted, description: Description) -> tup
             for case, name in zip(folder.cases, names, strict=True)
         ]
     elif description.lists_cases and not description.class_folders:
-        detail = (
-            f'nothing gives the classes; write {{class}} in "scanPath", or add a {TABLE} with "image" and "{target}"'
-        )
-        raise RefusedError(Reason.LABEL_MISSING, detail)
+        cause = "nothing gives the classes"
+        remedy = f'write {{class}} in "scanPath", or add a {TABLE} with "image" and "{target}"'
+        raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     else:
         cases, patients = with_folder_classes(folder.root, folder.cases, target, wanted[target], description)
     sizes = Counter(class_name(case.classes[target]) for case in cases if case.classes)
     # CASE/ct.nii.gz has a folder for each case.
     are_classes = 0 < len(sizes) <= MOST_CLASSES and (max(sizes.values()) > 1 or bool(wanted[target]))
     if not are_classes or max(map(len, sizes)) > LONGEST_NAME:
-        detail = f'the folder has no {TABLE}, and no folder for each class; add a {TABLE} with "image" and "{target}"'
-        raise RefusedError(Reason.LABEL_MISSING, detail)
+        cause = f"the folder has no {TABLE}, and no folder for each class"
+        remedy = f'add a {TABLE} with "image" and "{target}"'
+        raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     if others:
-        detail = f"folders give one target, and the job has {len(wanted)}; add a {TABLE} with a column for each"
-        raise RefusedError(Reason.LABEL_MISSING, detail)
+        cause = f"folders give one target, and the job has {len(wanted)}"
+        remedy = f"add a {TABLE} with a column for each"
+        raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     return cases, patients
 
 
@@ -135,16 +136,15 @@ def _unless_repeated(
         cells = {class_name(cell) for table in tables for row in table.rows for cell in row.cells}
         if cells.issuperset(map(class_name, folders)) and len(folders) > 1:
             return None
-        explanation = (
-            f"{explain(refused)}, or take the classes from the folders with {setting('classFolders', folders)}"
-        )
-        raise ExplainedError(refused.reason, refused.detail, explanation) from None
+        shown = at_site(refused)
+        site_remedy = f"{shown.remedy}, or take the classes from the folders with {setting('classFolders', folders)}"
+        raise ExplainedError(refused.reason, refused.cause, shown.cause, refused.remedy, site_remedy) from None
     pairs = {
         (class_name(case.classes[target]), class_name(other.classes.get(target, "")))
         for case, other in zip(reading.cases, by_folder, strict=False)
         if target in case.classes
     }
-    own, theirs = ({pair[side] for pair in pairs} for side in (0, 1))
+    own, theirs = ({pair[split] for pair in pairs} for split in (0, 1))
     is_same = all(first == second for first, second in pairs)
     # Other names for the same classes, such as 0 and 1, count only if the job asks for them.
     is_renamed = (

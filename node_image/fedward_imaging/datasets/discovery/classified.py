@@ -75,7 +75,7 @@ def find_classified(root: Path, targets: Wanted | None = None, layout: str = "au
 def find_with_targets(
     root: Path, targets: Wanted | None, layout: str, read: TableReader, *, has_classes: bool
 ) -> Folder:
-    """Find a folder's scans with their patients, their sides and, in `Case.classes`, the values of their targets.
+    """Find a folder's scans with their patients, their splits and, in `Case.classes`, the values of their targets.
 
     Args:
         root: the data set's folder.
@@ -156,10 +156,12 @@ def find_segmented(root: Path, layout: str) -> Folder:
             classified = None if refused.has_masks else _unasked(root, layout, refused)
         if classified is None:
             raise
-    advice = "the folder has classes but no masks; to classify, set data.targets or add --target"
+    cause = "the folder has classes but no masks"
+    advice = "to classify, set data.targets or add --target"
     # The names of a table's columns stay at the site.
-    detail = f"{advice} {'COLUMN' if classified.table else FOLDER_TARGET}"
-    raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, f"{advice} {shlex.quote(classified.targets[0])}")
+    remedy = f"{advice} {'COLUMN' if classified.table else FOLDER_TARGET}"
+    site_remedy = f"{advice} {shlex.quote(classified.targets[0])}"
+    raise ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, cause, cause, remedy, site_remedy)
 
 
 def _unasked(root: Path, layout: str, refusal: RefusedError | None = None) -> Folder | None:
@@ -210,7 +212,7 @@ def _unread_mask_notices(classified: Folder, refusal: RefusedError) -> tuple[Not
     """Offer the descriptions for segmenting a folder that was classified only because its masks are unclear."""
     if not isinstance(refusal, UndescribedError) or not refusal.has_masks or classified.declared_targets:
         return ()
-    message = f"the folder is read for classification, without its masks: {refusal.detail.partition('; ')[0]}"
+    message = f"the folder is read for classification, without its masks: {refusal.cause}"
     remedy = "To classify, name a target. To segment, put the description that fits into dataset.json:"
     return (Notice(NoticeCode.FILES_UNUSED, 1, message, remedy, setting=descriptions_for(refusal)),)
 
@@ -270,11 +272,12 @@ def _find_scans(
     elif images:
         folder = _loose_scans(root, description, images, tables)
     else:
-        detail = (
-            f"no scan found among {count_kinds(files)}; expected pictures or volumes with a {TABLE}, or in one folder "
+        cause = f"no scan found among {count_kinds(files)}"
+        remedy = (
+            f"expected pictures or volumes with a {TABLE}, or in one folder "
             "for each class. For DICOM, run `fedward data import` first"
         )
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return with_colours(folder), folder.channels
 
 
@@ -306,7 +309,7 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
         foreign = [case.name for case in given if class_name(case.classes[target]) not in known]
         if given and len(foreign) == len(given):
             detail = f'no case has one of the job\'s classes of "{target}": {", ".join(wanted[target])}'
-            raise RefusedError(Reason.LABEL_CONVENTION, f"{detail}; use these names at every site")
+            raise RefusedError(Reason.LABEL_CONVENTION, detail, "use these names at every site")
         message = f'cases have a class of "{target}" that the job does not name, which counts as unknown'
         remedy = "Correct its spelling, or add the class to data.targets."
         notices += notice_about(foreign, NoticeCode.CLASS_NOT_IN_JOB, message, remedy)
@@ -322,8 +325,9 @@ def _with_wanted_classes(cases: Sequence[Case], wanted: Wanted) -> tuple[list[Ca
         listed = {target: name for target, name in names.items() if name}
         spelt.append(replace(case, classes=listed, has_other_class=len(listed) < len(names)))
     if not any(case.classes for case in spelt):
-        detail = f"no scan has a class of {', '.join(wanted)}; fill in the column, or choose another target"
-        raise RefusedError(Reason.LABEL_MISSING, detail)
+        cause = f"no scan has a class of {', '.join(wanted)}"
+        remedy = "fill in the column, or choose another target"
+        raise RefusedError(Reason.LABEL_MISSING, cause, remedy)
     return spelt, notices
 
 

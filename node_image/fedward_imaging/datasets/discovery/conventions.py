@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.discovery.masks import is_label_file
 from fedward_imaging.datasets.names import stem_of
-from fedward_imaging.datasets.splits.split_names import side_of_text
+from fedward_imaging.datasets.splits.split_names import split_of_text
 from fedward_imaging.datasets.words import folder_words, folders_of
 
 _OF_MASKS = re.compile(r"(seg|segmentation(class)?|label(map)?|mask|annotation|gt|groundtruth)s?")
@@ -42,5 +42,5 @@ def _innermost_convention(names: tuple[str, ...]) -> re.Pattern[str] | None:
 
 @lru_cache(maxsize=4096)
 def _convention(name: str) -> re.Pattern[str] | None:
-    plain = "".join(word for word in folder_words(name) if not side_of_text(word))
+    plain = "".join(word for word in folder_words(name) if not split_of_text(word))
     return next((each for each in (_OF_MASKS, _OF_SCANS) if each.fullmatch(plain)), None)

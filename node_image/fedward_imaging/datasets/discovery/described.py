@@ -14,7 +14,7 @@ from fedward_imaging.datasets.files import count_kinds, image_files
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CHANNEL, CLASS, LABEL, PATIENT, SPLIT, PathPattern, Values
 from fedward_imaging.datasets.refusals import with_example
-from fedward_imaging.datasets.splits.split_names import side_of_text
+from fedward_imaging.datasets.splits.split_names import split_of_text
 from fedward_imaging.datasets.words import relative_path
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
@@ -91,8 +91,9 @@ def without_unlabelled_splits(found: CaseList) -> CaseList:
 def nothing_fits(key: str, description: Description, files: Sequence[Path]) -> RefusedError:
     """Return the error for a pattern that yields no case."""
     refused = invalid(
-        f'has a "{key}" that gives no case among {count_kinds(files)}; write the whole path from the folder of '
-        "dataset.json, with the same placeholders for what a scan and its mask have in common"
+        f'has a "{key}" that gives no case among {count_kinds(files)}',
+        "write the whole path from the folder of "
+        "dataset.json, with the same placeholders for what a scan and its mask have in common",
     )
     images = image_files(files)
     examples = dict.fromkeys(relative_path(description.folder, path) for path in images[:1] + images[-1:])
@@ -136,7 +137,7 @@ def _readings(pattern: PathPattern, text: str, description: Description) -> list
     readings: list[Values] = []
     for values in map(dict, pattern.readings(text)):
         if SPLIT in values:
-            values[SPLIT] = side_of_text(values[SPLIT]) or ""
+            values[SPLIT] = split_of_text(values[SPLIT]) or ""
         if CHANNEL in values:
             values[CHANNEL] = channel_of(values[CHANNEL], description)
             if description.channels and not pattern.given and values[CHANNEL] not in description.channels.values():
@@ -161,8 +162,8 @@ def _with_other_zeros(of_masks: Collection[_Key], of_scans: Collection[_Key]) ->
 def _only_owner(entries: Sequence[Entry], mask: Path, paths: Mapping[Path, str]) -> Entry:
     if len(entries) > 1:
         refused = invalid(
-            'has a "maskPath" by which a mask belongs to several scans; write what tells these scans apart as a '
-            "placeholder, such as {patient} or {group}, in both patterns"
+            'has a "maskPath" by which a mask belongs to several scans',
+            "write what tells these scans apart as a placeholder, such as {patient} or {group}, in both patterns",
         )
         first, second = (paths[entry.scans[0][1]] for entry in entries[:2])
         raise with_example(refused, f"{paths[mask]} to {first} and {second}")
@@ -173,7 +174,7 @@ def _add_mask(entry: Entry, mask: Path, reading: Values, paths: Mapping[Path, st
     """The path of a mask may give a patient, a split or a class that the path of its scan lacks."""
     given = {name: reading[name] for name in (PATIENT, SPLIT, CLASS) if name in reading}
     if any(entry.values.get(name, value) != value for name, value in given.items()):
-        refused = invalid('has a "maskPath" that gives a scan two patients, splits or classes; keep one of its masks')
+        refused = invalid('has a "maskPath" that gives a scan two patients, splits or classes', "keep one of its masks")
         raise with_example(refused, paths[mask])
     entry.values = {**entry.values, **given}
     entry.masks.append((reading.get(LABEL, ""), mask))
@@ -200,7 +201,7 @@ def _missed_mask_notices(
 def _unknown_split_notices(others: Collection[str], description: Description) -> tuple[Notice, ...]:
     def has_unknown_split(text: str) -> bool:
         readings = [values for pattern in description.scan_paths for values in pattern.readings(text)]
-        return bool(readings) and all(SPLIT in values and not side_of_text(values[SPLIT]) for values in readings)
+        return bool(readings) and all(SPLIT in values and not split_of_text(values[SPLIT]) for values in readings)
 
     return notice_about(
         list(filter(has_unknown_split, others)),

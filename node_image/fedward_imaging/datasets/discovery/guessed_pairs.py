@@ -28,7 +28,7 @@ from fedward_imaging.datasets.discovery.unlabelled import (
 )
 from fedward_imaging.datasets.files import image_files
 from fedward_imaging.datasets.refusals import UndescribedError
-from fedward_imaging.datasets.splits.split_names import folder_side
+from fedward_imaging.datasets.splits.split_names import folder_split
 from fedward_imaging.datasets.words import differ_only_in_numbers, folders_of, mentions, path_words
 from fedward_imaging.io.formats import PICTURES, ending_of
 from fedward_protocol.datasets.channels import channel_name, is_ct
@@ -85,7 +85,9 @@ def guess_pairs(root: Path, description: Description, files: Sequence[Path]) -> 
     labelled = _beside_labelled(root, pairing.scans, drawn)
     cases = [_case(root, pairing.scans[index], drawn.get(index, []), description) for index in sorted(labelled)]
     others = [scan for index, scan in enumerate(pairing.scans) if index not in labelled]
-    tests = {path: Unused.TEST for scan in others for path in scan.files if folder_side(folders_of(root, path)) == TEST}
+    tests = {
+        path: Unused.TEST for scan in others for path in scan.files if folder_split(folders_of(root, path)) == TEST
+    }
     notices = notice_about(
         [scan.name for scan in others if scan.files[0] not in tests],
         NoticeCode.FILES_UNUSED,
@@ -138,7 +140,7 @@ def _texts(description: Description) -> list[str]:
 def _chosen_masks(root: Path, masks: list[Path], description: Description) -> list[Path]:
     texts = _texts(description)
     if not all(any(mentions(root, path, text) for path in masks) for text in texts):
-        raise invalid('has "maskNames" that are in the path of no image; give words of the masks\' folder or names')
+        raise invalid('has "maskNames" that are in the path of no image', "give words of the masks' folder or names")
     return [path for path in masks if not texts or any(mentions(root, path, text) for text in texts)]
 
 

@@ -144,7 +144,7 @@ def _of_label_table(folder: Folder, description: Description, files: list[Path])
 
 
 def detect_layout(description: Description, files: list[Path], wanted: str) -> Folder | None:
-    """Return the cases of the first layout that fits the files, before patients and sides are set."""
+    """Return the cases of the first layout that fits the files, before patients and splits are set."""
     listed = None if wanted in RELEASES else find_listed(description, files)
     if listed or wanted in LISTED_FORMATS:
         return listed
@@ -169,8 +169,8 @@ def _detect_with_pairs(root: Path, description: Description, files: list[Path], 
     except UnnamedMasksError as refused:
         if pairs := find_pairs(root, description, files):
             return pairs
-        cause, _, remedy = refused.detail.partition("; ")
-        raise UndescribedError(cause, Suggestions(description, files).for_unpaired, f"{remedy}, or ") from None
+        suggest = Suggestions(description, files).for_unpaired
+        raise UndescribedError(refused.cause, suggest, f"{refused.remedy}, or ") from None
     if folder and (folder.format in LISTED_FORMATS or any(case.label or case.masks for case in folder.cases)):
         return folder
     if pairs := find_pairs(root, description, files):
@@ -185,8 +185,9 @@ def _nothing_found(root: Path, files: list[Path], wanted: str) -> RefusedError:
     description = find_description(root, files)
     other = detect_layout(description, files, "auto")
     if wanted != "auto" and other is not None and other.cases:
-        detail = f"data.format is {wanted}, but the folder is laid out as {other.format}; set it to auto"
-        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = f"data.format is {wanted}, but the folder is laid out as {other.format}"
+        remedy = "set it to auto"
+        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     is_listed = "training" in description.document or (description.folder / "imagesTr").is_dir()
     if description.folder / DESCRIPTION in files and not description.channels and (is_listed or not versions(files)):
         return invalid(NEEDED)
@@ -198,7 +199,7 @@ def _undrawn(description: Description, labels: Labels) -> tuple[str, ...]:
     undrawn = set()
     for name in description.undrawn:
         if label_name(name) not in spellings:
-            raise invalid(f'lists {name[:64]!r} as "undrawn", which is no label; correct it, or add it to "labels"')
+            raise invalid(f'lists {name[:64]!r} as "undrawn", which is no label', 'correct it, or add it to "labels"')
         undrawn.add(name if name in labels else spellings[label_name(name)])
     return tuple(name for name in labels if name in undrawn)
 

@@ -89,8 +89,8 @@ def find_listed(description: Description, paths: Sequence[Path]) -> Folder | Non
     if "training" not in document and not isinstance(document.get("dataset"), dict):
         held_out = {_identity(files, entry) for entry in validation + test}
         training = [entry for entry in training if _identity(files, entry) not in held_out]
-    entries = _with_sides(description, training, validation)
-    _check_one_side_each(files, entries, test)
+    entries = _with_splits(description, training, validation)
+    _check_one_split_each(files, entries, test)
     cases, repeated = _distinct_cases(files, entries)
     test_cases = tuple(_case(files, entry) for entry in test)
     notices = (
@@ -153,7 +153,7 @@ def _stems_in_images_tr(files: _Files) -> list[str]:
     stems = {stem for stem, path in found if same_format(ending_of(path.name), ending or NIFTI[0])}
     if found and ending and not stems:
         kinds = count_kinds(path for _, path in found)
-        raise invalid(f'has the "file_ending" {ending}, but imagesTr holds {kinds}; correct it')
+        raise invalid(f'has the "file_ending" {ending}, but imagesTr holds {kinds}', "correct it")
     groups = defaultdict(list)
     for stem in sorted(stems or dict(found)):
         groups[re.sub(r"_\d{4}$", "", stem)].append(stem)
@@ -166,18 +166,18 @@ def _stems_in_images_tr(files: _Files) -> list[str]:
     return cases
 
 
-def _with_sides(
+def _with_splits(
     description: Description, training: list[dict[str, Any]], validation: list[dict[str, Any]]
 ) -> list[tuple[dict[str, Any], str | None]]:
     if description.fold is not None and any(entry.get("fold") is not None for entry in training):
         folds = [whole_number(entry["fold"], "fold") for entry in training]
         if description.fold not in folds:
-            raise invalid('has a "validationFold" that no case belongs to; choose another')
+            raise invalid('has a "validationFold" that no case belongs to', "choose another")
         pairs = list(zip(training, folds, strict=True))
         validation = validation + [entry for entry, fold in pairs if fold == description.fold]
         training = [entry for entry, fold in pairs if fold != description.fold]
-    side = TRAINING if validation else None
-    return [*((entry, side) for entry in training), *((entry, VALIDATION) for entry in validation)]
+    split = TRAINING if validation else None
+    return [*((entry, split) for entry in training), *((entry, VALIDATION) for entry in validation)]
 
 
 def _first_image(entry: dict[str, Any]) -> str:
@@ -188,23 +188,23 @@ def _identity(files: _Files, entry: dict[str, Any]) -> str:
     return files.stem(_first_image(entry)).removesuffix("_0000")
 
 
-def _check_one_side_each(
+def _check_one_split_each(
     files: _Files, entries: list[tuple[dict[str, Any], str | None]], test: list[dict[str, Any]]
 ) -> None:
     """Refuse a case that is trained on and held out. Some data sets test on their validation cases."""
-    sides: dict[str, set[str | None]] = defaultdict(set)
-    for entry, side in [*entries, *((entry, TEST) for entry in test)]:
-        sides[_identity(files, entry)].add(side)
-    if any(len(own) > 1 and own != {VALIDATION, TEST} for own in sides.values()):
-        raise invalid("lists a case for training and also for validation or test; keep it in one list")
+    splits: dict[str, set[str | None]] = defaultdict(set)
+    for entry, split in [*entries, *((entry, TEST) for entry in test)]:
+        splits[_identity(files, entry)].add(split)
+    if any(len(own) > 1 and own != {VALIDATION, TEST} for own in splits.values()):
+        raise invalid("lists a case for training and also for validation or test", "keep it in one list")
 
 
 def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | None]]) -> tuple[list[Case], list[str]]:
     """Return each case once, and the names of those that are listed again."""
     cases: dict[tuple[str, tuple[Path, ...]], Case] = {}
     repeated = []
-    for entry, side in entries:
-        case = replace(_case(files, entry), side=side)
+    for entry, split in entries:
+        case = replace(_case(files, entry), side=split)
         key = (_identity(files, entry), case.files)
         if key in cases:
             repeated.append(case.name)
@@ -217,9 +217,9 @@ def _distinct_cases(files: _Files, entries: list[tuple[dict[str, Any], str | Non
 def _with_telling_names(cases: list[Case], paths: list[Path]) -> list[Case]:
     """Equal names count as one patient, which is wrong for P1/ct and P2/ct, or for train/1 and validation/1."""
     names = {case.name for case in cases}
-    is_on_two_sides = len({(case.name, case.side) for case in cases}) > len(names)
+    is_in_two_splits = len({(case.name, case.side) for case in cases}) > len(names)
     are_all_equal = len(names) == 1 and len(cases) > 1
-    if not is_on_two_sides and not are_all_equal:
+    if not is_in_two_splits and not are_all_equal:
         return cases
     return [replace(case, name=name) for case, name in zip(cases, names_by_path(paths), strict=True)]
 
@@ -239,7 +239,7 @@ def _images(files: _Files, listed: str | list[str]) -> dict[str, Volume]:
     channels = files.description.channels
     if isinstance(listed, list) and len(listed) > 1:
         if len(listed) > len(channels):
-            raise invalid(f"lists {len(listed)} images for a case, but names {len(channels)} channels; name each")
+            raise invalid(f"lists {len(listed)} images for a case, but names {len(channels)} channels", "name each")
         paths = zip(channels.values(), map(files.find, listed), strict=False)
         return {channel: Volume(path) for channel, path in paths if path}
     image = listed if isinstance(listed, str) else listed[0]

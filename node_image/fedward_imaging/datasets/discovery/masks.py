@@ -121,11 +121,12 @@ def _require_masks(case: Case, needed: list[str], rare: set[str]) -> Case:
     if not case.masks or not missing:
         return case
     shown = [name for name in missing if name not in rare]
-    detail = (
-        f"a case has no mask for {', '.join(shown[:3]) or 'a label that few cases have'}; add the file, or in "
-        'dataset.json set "missingMasks": "empty", list the label as "undrawn", or choose the "labels"'
+    cause = f"a case has no mask for {', '.join(shown[:3]) or 'a label that few cases have'}"
+    remedy = (
+        'add the file, or in dataset.json set "missingMasks": "empty", list the label as "undrawn", '
+        'or choose the "labels"'
     )
-    return replace(case, fault=(Reason.LABEL_MISSING, detail))
+    return replace(case, fault=(Reason.LABEL_MISSING, cause, remedy))
 
 
 def _groups(files: Sequence[Path]) -> list[_Group]:
@@ -186,7 +187,7 @@ def _case(name: str, group: _Group, channels: tuple[str, ...]) -> Case:
             images = {channel: Volume(path, index, len(channels)) for index, channel in enumerate(channels)}
     case = Case(name, images, None)
     if len(group.segments) + bool(group.masks) > 1:
-        return replace(case, fault=(Reason.LABEL_CONVENTION, "a case has several segmentations; keep one of them"))
+        return replace(case, fault=(Reason.LABEL_CONVENTION, "a case has several segmentations", "keep one of them"))
     if group.segments:
         return replace(case, label=Volume(group.segments[0]))
     return with_masks(case, group.masks, group.path.name)
@@ -208,8 +209,9 @@ def with_named_labels(folder: Folder, description: Description) -> Folder:
         holders[label_name(name)].add(case.name)
     labelled = len({case.name for case, _ in drawn})
     if labelled > 1 and max(map(len, holders.values())) == 1:
-        detail = "no two cases have a mask or segment of the same name; name each after its organ, such as liver"
-        raise UnnamedMasksError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = "no two cases have a mask or segment of the same name"
+        remedy = "name each after its organ, such as liver"
+        raise UnnamedMasksError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     if labelled > 2 and not description.missing_is_empty:
         # As a label, one stray file would make all other cases unusable.
         drawn = [(case, name) for case, name in drawn if not _is_stray(case, name, holders[label_name(name)])]

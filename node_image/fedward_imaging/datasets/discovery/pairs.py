@@ -29,7 +29,8 @@ from fedward_protocol.reasons import Reason, RefusedError
 _FEW_PAIRS = 3
 _NO_MASK = (
     Reason.LABEL_MISSING,
-    "a scan has no mask; add one that is named like the others, or remove the scan. "
+    "a scan has no mask",
+    "add one that is named like the others, or remove the scan. "
     'If scans without a mask are healthy, set "missingMasks": "empty" in dataset.json',
 )
 
@@ -41,13 +42,13 @@ def find_pairs(root: Path, description: Description, files: Sequence[Path]) -> F
         RefusedError: DATASET_FORMAT_UNKNOWN if the description cannot be followed, or if two readings fit.
     """
     if description.scan_paths and not description.mask_paths:
-        raise invalid('has a "scanPath" without a "maskPath"; add one to segment, or name a target to classify')
+        raise invalid('has a "scanPath" without a "maskPath"', "add one to segment, or name a target to classify")
     found = declared_cases(description, files) if description.lists_cases else _proposed(root, description, files)
     if found is None:
         return None
     if not any(case.label or case.masks for case in found.cases):
         if found.tables:
-            raise invalid('has a "caseTable" that names no mask of the folder; give their paths from the table')
+            raise invalid('has a "caseTable" that names no mask of the folder', "give their paths from the table")
         raise nothing_fits("maskPath", description, files)
     found = without_unlabelled_splits(found)
     cases = tuple(_with_missing_mask(replace(case, classes={}), description) for case in found.cases)
@@ -73,10 +74,9 @@ def no_case_found(root: Path, description: Description, files: Sequence[Path]) -
     if annotations := describe_annotations(files):
         if has_masks:
             return UndescribedError(annotations, Suggestions(description, files).for_unpaired, f"{IMPORT_REMEDY}, or ")
-        detail = f"{annotations}; {IMPORT_REMEDY}"
-        return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, detail, detail)
+        return ExplainedError(Reason.DATASET_FORMAT_UNKNOWN, annotations, annotations, IMPORT_REMEDY)
     if not images:
-        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"{cause}; {advice}")
+        return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, advice)
     if has_masks:
         advice = "give each mask the file name of its scan, or "
     else:

@@ -19,8 +19,8 @@ from fedward_imaging.datasets.discovery.case_list import UNNAMED_CHANNEL, mask_f
 from fedward_imaging.datasets.discovery.described import described_cases
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.path_patterns import CASE, CHANNEL, CLASS, GROUPS, LABEL, PATIENT, SPLIT
-from fedward_imaging.datasets.splits.folder_splits import sides_of_folders
-from fedward_imaging.datasets.splits.split_names import side_within
+from fedward_imaging.datasets.splits.folder_splits import splits_of_folders
+from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_imaging.io.formats import ending_of
 from fedward_protocol.datasets.classes import class_name
@@ -75,15 +75,15 @@ def _groupings(base: Path, cases: Sequence[Case]) -> Iterator[list[list[int]]]:
 
 
 def _fields(base: Path, cases: Sequence[Case], groups: Sequence[Sequence[int]]) -> dict[str, Any]:
-    sides = sides_of_folders(base, cases)
+    splits = splits_of_folders(base, cases)
     patterns: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for group in groups:
         members = {position: cases[position] for position in group}
         files = _files(members)
         columns = {kind: _columns(base, paths) for kind, paths in files.items()}
-        variables = _variables(members, list(columns.values()), sides)
+        variables = _variables(members, list(columns.values()), splits)
         for (key, name, depth), (*folders, stems) in columns.items():
-            texts = [_split_text(column, sides) or _text(column, variables) for column in folders]
+            texts = [_split_text(column, splits) or _text(column, variables) for column in folders]
             endings = {ending_of(path.name) for _, path in files[key, name, depth]}
             pattern = "/".join([*texts, _text(stems, variables)]) + (endings.pop() if len(endings) == 1 else ".*")
             if pattern not in patterns[key][name]:
@@ -116,7 +116,7 @@ def _columns(base: Path, files: Sequence[tuple[int, Path]]) -> list[_Column]:
 
 
 def _variables(
-    cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], sides: Sequence[str | None]
+    cases: Mapping[int, Case], kinds: Sequence[Sequence[_Column]], splits: Sequence[str | None]
 ) -> dict[str, _Variable]:
     """Find the folders of patients and classes, and then as many shared parts of the paths as tell the cases apart."""
     variables: dict[str, _Variable] = {}
@@ -130,7 +130,7 @@ def _variables(
         return all(any(_around(column, variable) for column in columns) for columns in kinds)
 
     def count_keys(chosen: Sequence[_Variable]) -> int:
-        return len({(sides[position], *(each[position] for each in chosen)) for position in cases})
+        return len({(splits[position], *(each[position] for each in chosen)) for position in cases})
 
     parts = (dict(part) for columns in kinds[:2] for column in reversed(columns) for part in _varying_parts(column))
     candidates = [part for part in parts if len(part) == len(cases) and part not in variables.values()]
@@ -180,14 +180,14 @@ def _around(column: _Column, variable: _Variable) -> tuple[_Column, _Column] | N
     return min(ways, key=lambda way: sum(len({text for _, text in part}) for part in way))
 
 
-def _split_text(column: _Column, sides: Sequence[str | None]) -> str:
-    is_split = all(sides[position] and side_within(text) == sides[position] for position, text in column)
+def _split_text(column: _Column, splits: Sequence[str | None]) -> str:
+    is_split = all(splits[position] and split_within(text) == splits[position] for position, text in column)
     if not is_split:
         return ""
     texts = {text for _, text in column}
     if len(texts) > 1:
         return f"{{{SPLIT}}}".join(_affixes(texts))
-    return "".join(f"{{{SPLIT}}}" if side_within(token) else token for token in _TOKEN.findall(texts.pop()))
+    return "".join(f"{{{SPLIT}}}" if split_within(token) else token for token in _TOKEN.findall(texts.pop()))
 
 
 def _text(column: _Column, variables: Mapping[str, _Variable]) -> str:

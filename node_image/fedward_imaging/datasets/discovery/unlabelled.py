@@ -107,7 +107,7 @@ def chosen_scans(root: Path, images: Sequence[Path], description: Description) -
     if description.scan_names:
         chosen = [path for path in images if any(mentions(root, path, text) for text in description.scan_names)]
         if not chosen:
-            raise invalid('has "scanNames" that are in the path of no scan; give words of their folder or names')
+            raise invalid('has "scanNames" that are in the path of no scan', "give words of their folder or names")
         return chosen
     places = [folders_of(root, path) for path in images]
     raw = [path for path, folders in zip(images, places, strict=True) if _BIDS_EXTRAS.isdisjoint(folders)]
@@ -179,7 +179,7 @@ def _image_files(inputs: Sequence[Path]) -> list[Path]:
     found = []
     for given in inputs:
         if not given.exists():
-            raise RefusedError(Reason.DATASET_EMPTY, "an input does not exist; check its path")
+            raise RefusedError(Reason.DATASET_EMPTY, "an input does not exist", "check its path")
         if given.is_dir():
             found += _images_in(given.resolve())
         else:
@@ -192,8 +192,9 @@ def _images_in(folder: Path) -> list[Path]:
     images = without_masks(folder, scan_files(folder, files))
     images += _scans_named_like_masks(folder, files, images)
     if not images:
-        detail = f"no scan found among {count_kinds(files)}; expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
-        raise RefusedError(Reason.DATASET_EMPTY, detail)
+        cause = f"no scan found among {count_kinds(files)}"
+        remedy = "expected DICOM, NIfTI, NRRD, MetaImage, PNG, TIFF or JPEG"
+        raise RefusedError(Reason.DATASET_EMPTY, cause, remedy)
     return images
 
 
@@ -262,8 +263,9 @@ def _cases(
         return [(path, whole(path)) for _, path in parts]
     case = Case("", images, None)
     if has_other_numbers or sum(name in images for name, _ in named) > len(images):
-        detail = f"a scan has more files than channels; give one file for each of {', '.join(channels)}"
-        case = replace(case, fault=(Reason.CASE_UNREADABLE, detail))
+        detail = "a scan has more files than channels"
+        remedy = f"give one file for each of {', '.join(channels)}"
+        case = replace(case, fault=(Reason.CASE_UNREADABLE, detail, remedy))
     # A lone file keeps its name, unless that is only the channel's.
     is_lone = len(parts) == 1 and needs_one_file and scan != parts[0][1].parent
     return [(parts[0][1] if is_lone else scan, case)]

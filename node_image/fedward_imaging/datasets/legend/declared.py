@@ -34,7 +34,7 @@ def read_declared(declared: Any) -> tuple[Any, Legend]:
     numbers = dict.fromkeys(declared, 0) | {name: number for number, name in enumerate(names, 1)}
     if [ANY] in texts.values():
         if len(names) != 1 or any(texts[name] != ["0"] for name in declared if name not in names):
-            raise _invalid(f'can give "{ANY}" only to a single label on a background of 0; list the values of each')
+            raise _invalid(f'can give "{ANY}" only to a single label on a background of 0', "list the values of each")
         return numbers, Legend(joins_objects=True)
     if any(text.startswith("#") for own in texts.values() for text in own):
         return numbers, Legend(colours=tuple(_colours(texts, numbers).items()))
@@ -80,11 +80,11 @@ def _colours(texts: dict[str, list[str]], numbers: dict[str, int]) -> dict[int, 
             raise _invalid('must give all of its "labels" as numbers, or all as colours such as "#ff0000"')
         for text in own:
             if colours.setdefault(int(text.removeprefix("#"), 16), numbers[name]) != numbers[name]:
-                raise _invalid(f'gives the colour {text} to two of its "labels"; give each its own')
+                raise _invalid(f'gives the colour {text} to two of its "labels"', "give each its own")
     if 0 not in colours.values():
         colours.setdefault(0, 0)
     return colours
 
 
-def _invalid(detail: str) -> RefusedError:
-    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"dataset.json {detail}")
+def _invalid(detail: str, remedy: str = "") -> RefusedError:
+    return RefusedError(Reason.DATASET_FORMAT_UNKNOWN, f"dataset.json {detail}", remedy)

@@ -56,8 +56,9 @@ def infer(summaries: Summaries) -> Reading:
     """
     masks = [each for each in summaries if each.is_mask]
     if 2 * len(masks) < len(summaries):
-        detail = "the masks have many values and no even areas; export them with one value for each label, as PNG"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = "the masks have many values and no even areas"
+        remedy = "export them with one value for each label, as PNG"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     pairs = palette_pairs(masks)
     indices_vary = len({colour for _, colour in pairs}) < len(pairs)
     if any(each.is_colour for each in masks) or (indices_vary and not _count_up(masks)):

@@ -26,7 +26,7 @@ from fedward_protocol.datasets.labels import label_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import Reason
 
-_NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have; export it again")
+_NO_LIST = (Reason.LABEL_CONVENTION, "a mask lacks the list of label names that the others have", "export it again")
 
 
 def with_legend(folder: Folder, description: Description, files: Sequence[Path]) -> Folder:
@@ -100,7 +100,7 @@ def _by_lists(
     values = {BACKGROUND: 0} | {label_name(name): min(own) for name, own in labels.items() if len(own) == 1}
     if any(name not in values for _, name in entries):
         if len(dict(entries)) < len(entries):
-            raise invalid(f'lacks "labels" of {min(lists).name}, whose values differ between masks; name them alike')
+            raise invalid(f'lacks "labels" of {min(lists).name}, whose values differ between masks', "name them alike")
         return None
     cases = []
     holders = defaultdict(set)

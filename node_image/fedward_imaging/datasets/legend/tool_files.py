@@ -52,11 +52,13 @@ def read_colours(path: Path) -> dict[int, str]:
     for number, match in lines.items():
         channels = [int(each) for each in match.group(2, 3, 4)] if match else []
         if match is None or max(channels) > 255:
-            detail = f"{path.name} has no colour in line {number}; write it as tumour:255,0,0::"
-            raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+            cause = f"{path.name} has no colour in line {number}"
+            remedy = "write it as tumour:255,0,0::"
+            raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
         if names.setdefault(int.from_bytes(bytes(channels)), match[1]) != match[1]:
-            detail = f"{path.name} repeats a colour in line {number}; give each label its own, and export again"
-            raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+            cause = f"{path.name} repeats a colour in line {number}"
+            remedy = "give each label its own, and export again"
+            raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return {0: BACKGROUND} | names
 
 

@@ -8,39 +8,39 @@ from pathlib import Path
 from fedward_imaging.datasets.cases import TEST, TRAINING, VALIDATION, Case, Notice, notice_about
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.splits.patient_folders import is_class_of
-from fedward_imaging.datasets.splits.split_names import folder_side, is_container, side_within
+from fedward_imaging.datasets.splits.split_names import folder_split, is_container, split_within
 from fedward_imaging.datasets.words import folders_of
 from fedward_protocol.datasets.notices import NoticeCode
 
 
-def sides_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
+def splits_of_folders(root: Path, cases: Sequence[Case]) -> list[str | None]:
     """Return the split that each case's folders give, if they hold out some labelled cases and leave others to train.
 
     A plain name such as test or val_images counts by itself. One with further words, such as stress_test, counts only
     beside the folder of another split.
     """
     folders = [_folders(root, case) for case in cases]
-    sides = list(map(folder_side, folders))
-    if len(_of_labelled(cases, sides) - {None}) < 2:
-        sides = [folder_side(list(filter(is_container, names))) for names in folders]
-    found = _of_labelled(cases, sides)
+    splits = list(map(folder_split, folders))
+    if len(_of_labelled(cases, splits) - {None}) < 2:
+        splits = [folder_split(list(filter(is_container, names))) for names in folders]
+    found = _of_labelled(cases, splits)
     is_divided = found & {VALIDATION, TEST} and found & {TRAINING, None}
-    return sides if is_divided else [None] * len(cases)
+    return splits if is_divided else [None] * len(cases)
 
 
 def unfollowed_folder_notices(root: Path, cases: Sequence[Case]) -> tuple[Notice, ...]:
     """Warn about the cases that may be trained on although their folder or file is named as held out."""
-    sides = [folder_side(_folders(root, case)) for case in cases]
-    by_name = [side_within(stem_of(case.files[0].name)) if case.files else None for case in cases]
-    if not any(sides) and TRAINING in by_name:
-        sides = by_name
+    splits = [folder_split(_folders(root, case)) for case in cases]
+    by_name = [split_within(stem_of(case.files[0].name)) if case.files else None for case in cases]
+    if not any(splits) and TRAINING in by_name:
+        splits = by_name
     suspects = [
         case.name
-        for case, side in zip(cases, sides, strict=True)
-        if case.is_labelled and side in (VALIDATION, TEST) and case.side in (TRAINING, None)
+        for case, split in zip(cases, splits, strict=True)
+        if case.is_labelled and split in (VALIDATION, TEST) and case.side in (TRAINING, None)
     ]
     return notice_about(
-        suspects if len(_of_labelled(cases, sides)) > 1 else [],
+        suspects if len(_of_labelled(cases, splits)) > 1 else [],
         NoticeCode.SPLIT_NOT_APPLIED,
         "cases may be trained on, although their folder or file is named like a validation or test split",
         'To hold them out, list them so in the data set\'s split, or write {split} for that name in "scanPath".',
@@ -52,5 +52,5 @@ def _folders(root: Path, case: Case) -> list[str]:
     return [name for name in names if not is_class_of(case, name)]
 
 
-def _of_labelled(cases: Sequence[Case], sides: Sequence[str | None]) -> set[str | None]:
-    return {side for case, side in zip(cases, sides, strict=True) if case.is_labelled}
+def _of_labelled(cases: Sequence[Case], splits: Sequence[str | None]) -> set[str | None]:
+    return {split for case, split in zip(cases, splits, strict=True) if case.is_labelled}

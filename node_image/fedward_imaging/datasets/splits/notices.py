@@ -101,14 +101,14 @@ def _copy_notices(checked: Sequence[Checked[Any]]) -> tuple[Notice, ...]:
 
 
 def _split_notices(folder: Folder, checked: Sequence[Checked[Any]], data: Data) -> tuple[Notice, ...]:
-    sides = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
+    splits = split_cases(folder, checked, data, seed=0)  # neither warning depends on the seed
     notices = notice_about(
-        [each.case.name for each, side in zip(checked, sides, strict=True) if each.is_usable and not side],
+        [each.case.name for each, split in zip(checked, splits, strict=True) if each.is_usable and not split],
         NoticeCode.CASES_LEFT_OUT,
         "cases are not used: the data set's split leaves them out, or holds out their patient",
         "Unless they are test cases, correct the split.",
     )
-    if VALIDATION not in sides:
+    if VALIDATION not in splits:
         message = "no usable case is held out, so this site cannot score the model"
         remedy = "Add a second patient, or list usable validation cases in the data set's split."
         notices += (Notice(NoticeCode.NO_VALIDATION_CASES, 1, message, remedy),)

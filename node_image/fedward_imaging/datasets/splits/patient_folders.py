@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from fedward_imaging.datasets.cases import Case
-from fedward_imaging.datasets.splits.split_names import OF_IMAGES, side_within
+from fedward_imaging.datasets.splits.split_names import OF_IMAGES, split_within
 from fedward_imaging.datasets.tables.columns import PERHAPS_SPLIT
 from fedward_imaging.datasets.words import Words, folder_words, folders_of, pieces_of
 from fedward_protocol.datasets.classes import class_name
@@ -105,7 +105,7 @@ def _count_patients(places: Sequence[Words], *, may_be_named: bool) -> int:
     """Count the folders if they look like patients: numbered, each under one parent, and some with several scans."""
     sizes = Counter(places)
     names = sorted({place[-1] for place in sizes})
-    if len(set(map(side_within, names)) - {None}) == len(names):
+    if len(set(map(split_within, names)) - {None}) == len(names):
         return 0  # such as Task1_Training and Task1_Test
     are_numbered = sum(bool(re.search(r"\d", name)) for name in names) >= 0.8 * len(names)
     are_named = may_be_named and len(names) >= _FEWEST_NAMED

@@ -73,7 +73,7 @@ def declared_patients(folder: Folder, description: Description) -> list[str | No
     listed = {names.resolve(name): patient for name, patient in description.patients.items()}
     found = [listed.get(normal_name(case.name)) or (_match(pattern, case.name) if pattern else None) for case in cases]
     if (pattern or listed) and not description.patient_level and not any(found[: len(folder.cases)]):
-        raise invalid('has "patients" or a "patientPattern" that fit no case; use the names of cases, without folder')
+        raise invalid('has "patients" or a "patientPattern" that fit no case', "use the names of cases, without folder")
     return found
 
 

@@ -72,13 +72,13 @@ def resolve(folder: Folder, proposals: Sequence[Proposal]) -> Folder:
     has_validation = any(_value(case, of_split) == VALIDATION for case in folder.cases)
 
     def settle(case: Case) -> Case:
-        side = _value(case, of_split)
+        split = _value(case, of_split)
         deciding = _strongest(case, of_split)
-        if side == TRAINING and not has_validation and deciding and deciding.rank is not Rank.DECLARATION:
-            side = None
+        if split == TRAINING and not has_validation and deciding and deciding.rank is not Rank.DECLARATION:
+            split = None
         names = list(filter(None, (_value(case, [each]) for each in of_patients)))
         aliases = tuple(dict.fromkeys([*case.aliases, *names]))
-        return replace(case, patient=names[0] if names else None, side=side, aliases=aliases)
+        return replace(case, patient=names[0] if names else None, side=split, aliases=aliases)
 
     cases = list(map(settle, folder.cases))
     declared = [each for each in of_patients if each.rank in (Rank.CASE_LIST, Rank.DECLARATION)]

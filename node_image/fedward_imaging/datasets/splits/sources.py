@@ -10,7 +10,7 @@ from fedward_imaging.datasets.cases import LISTED_FORMATS, Case, Folder, Notice,
 from fedward_imaging.datasets.description import DESCRIPTION, Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
 from fedward_imaging.datasets.splits import patient_folders
-from fedward_imaging.datasets.splits.folder_splits import sides_of_folders, unfollowed_folder_notices
+from fedward_imaging.datasets.splits.folder_splits import splits_of_folders, unfollowed_folder_notices
 from fedward_imaging.datasets.splits.patients import declared_patients, group_cases, shared_folder_notices
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic, proposals_in, propose, resolve
 from fedward_imaging.datasets.splits.split_files import SPLIT, declared_split, fold_notices, follow_split_json
@@ -32,7 +32,7 @@ def declared_proposals(folder: Folder, description: Description) -> list[Proposa
     if level := description.patient_level:
         names = patient_folders.folders_at(description.folder, cases, level)
         if not any(names):
-            raise invalid('has a "patientFolder" below the deepest folder; count from 1 for those beside it')
+            raise invalid('has a "patientFolder" below the deepest folder', "count from 1 for those beside it")
         proposals += _patients(Rank.DECLARATION, f"the folders of level {level}", cases, names)
     return proposals + declared_split(folder, description)
 
@@ -64,8 +64,8 @@ def settle(
         if patients and not doubts:
             notices = _without(notices, NoticeCode.SAME_PATIENT_SUSPECTED)
     if not is_described and not (root / SPLIT).exists():
-        sides = zip(folder.cases, sides_of_folders(root, folder.cases), strict=True)
-        guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, side) for case, side in sides if side])
+        splits = zip(folder.cases, splits_of_folders(root, folder.cases), strict=True)
+        guessed += propose(Topic.SPLIT, Rank.FOLDER, "the folders", [(case, split) for case, split in splits if split])
     folder = resolve(folder, [*proposals, *guessed])
     if any(case.side for case in folder.cases):  # a table's unused columns no longer matter
         notices = _without(notices, NoticeCode.SPLIT_NOT_APPLIED)

@@ -18,7 +18,7 @@ from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
 
-class _Part(Enum):
+class _Split(Enum):
     """Where a case belongs. The values are those of `Case.side`."""
 
     TRAINING = TRAINING
@@ -38,7 +38,7 @@ class _Entry:
     """
 
     patient: str
-    part: _Part
+    split: _Split
     is_sound: bool = True
     is_declared_test: bool = False
 
@@ -54,13 +54,13 @@ def divide(root: Path, cases: Sequence[Case], data: Data, seed: int) -> list[str
         RefusedError: MALFORMED if the split cannot be followed; guessing another would leak held-out cases.
     """
     entries = _hold_out(_declared(root, cases, data), data.validation_fraction, seed)
-    return [str(entry.part.value) for entry in entries]
+    return [str(entry.split.value) for entry in entries]
 
 
 def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, seed: int) -> list[str]:
     """Divide cases that have been read: as `divide`, with "" for unusable cases and copies, and "test" if asked for.
 
-    Unusable cases keep their rank, so that a damaged file moves another patient only if a side would be empty.
+    Unusable cases keep their rank, so that a damaged file moves another patient only if a split would be empty.
     """
     entries = _with_test_patients(folder, data)
     # Reading may have joined patients, whose cases have the same images.
@@ -71,7 +71,7 @@ def split_cases(folder: Folder, checked: Sequence[Checked[Any]], data: Data, see
     entries = _hold_out(entries, data.validation_fraction, seed)
     if data.test_fraction:
         entries = _reserve_test(entries, data.test_fraction, seed)
-    return [str(part.value) for part in _parts_of_usable_cases(entries, checked)]
+    return [str(split.value) for split in _splits_of_usable_cases(entries, checked)]
 
 
 def declared_splits(folder: Folder, data: Data) -> list[str | None]:
@@ -81,23 +81,23 @@ def declared_splits(folder: Folder, data: Data) -> list[str | None]:
         RefusedError: MALFORMED if the split cannot be followed.
     """
     entries = _with_test_patients(folder, data)
-    validated = _patients_in(entries, _Part.VALIDATION)
-    reserved = validated | _patients_in(entries, _Part.TEST)
+    validated = _patients_in(entries, _Split.VALIDATION)
+    reserved = validated | _patients_in(entries, _Split.TEST)
 
-    def part_of(entry: _Entry) -> _Part:
+    def split_of(entry: _Entry) -> _Split:
         is_tested = entry.is_declared_test and entry.patient not in validated
-        stays = is_tested or entry.part is _Part.VALIDATION or entry.patient not in reserved
-        return entry.part if stays else _Part.LEFT_OUT
+        stays = is_tested or entry.split is _Split.VALIDATION or entry.patient not in reserved
+        return entry.split if stays else _Split.LEFT_OUT
 
-    return [part_of(entry).value for entry in entries]
+    return [split_of(entry).value for entry in entries]
 
 
 def _with_test_patients(folder: Folder, data: Data) -> list[_Entry]:
     """Return the cases as the data set's own split places them, with the patients of its test scans held out."""
     entries = _declared(folder.root, folder.cases, data)
     for index in _of_test_patients(folder, data):
-        if entries[index].part is not _Part.VALIDATION:
-            entries[index] = replace(entries[index], part=_Part.TEST)
+        if entries[index].split is not _Split.VALIDATION:
+            entries[index] = replace(entries[index], split=_Split.TEST)
     return entries
 
 
@@ -117,66 +117,64 @@ def _declared(root: Path | None, cases: Sequence[Case], data: Data) -> list[_Ent
     if root is not None:
         cases = follow_split_json(root, cases)
     entries = [
-        _Entry(patient, _Part(case.side), is_declared_test=case.side == TEST)
+        _Entry(patient, _Split(case.side), is_declared_test=case.side == TEST)
         for case, patient in zip(cases, group_cases(cases, data.patient_pattern), strict=True)
     ]
-    if both := _patients_in(entries, _Part.TRAINING) & _patients_in(entries, _Part.VALIDATION):
-        detail = (
-            f"the data set's split puts {len(both)} of its patients in both training and validation; "
-            "move all cases of a patient into the same split"
-        )
-        raise with_example(RefusedError(Reason.MALFORMED, detail), listed(sorted(both)))
+    if both := _patients_in(entries, _Split.TRAINING) & _patients_in(entries, _Split.VALIDATION):
+        cause = f"the data set's split puts {len(both)} of its patients in both training and validation"
+        remedy = "move all cases of a patient into the same split"
+        raise with_example(RefusedError(Reason.MALFORMED, cause, remedy), listed(sorted(both)))
     return entries
 
 
 def _hold_out(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
     """Place every case in training or validation, or leave it out. Test cases are left out at this step."""
-    reserved = _patients_in(entries, _Part.VALIDATION, _Part.TEST)
-    undecided = _patients_in(entries, _Part.UNDECIDED) - reserved
+    reserved = _patients_in(entries, _Split.VALIDATION, _Split.TEST)
+    undecided = _patients_in(entries, _Split.UNDECIDED) - reserved
     held_out = validation_patients(undecided, _sound_patients(entries), fraction, seed)
 
-    def part_of(entry: _Entry) -> _Part:
-        if entry.part is _Part.VALIDATION or (entry.part is _Part.UNDECIDED and entry.patient in held_out):
-            return _Part.VALIDATION
-        if entry.part in (_Part.TRAINING, _Part.UNDECIDED) and entry.patient not in reserved:
-            return _Part.TRAINING
-        return _Part.LEFT_OUT
+    def split_of(entry: _Entry) -> _Split:
+        if entry.split is _Split.VALIDATION or (entry.split is _Split.UNDECIDED and entry.patient in held_out):
+            return _Split.VALIDATION
+        if entry.split in (_Split.TRAINING, _Split.UNDECIDED) and entry.patient not in reserved:
+            return _Split.TRAINING
+        return _Split.LEFT_OUT
 
-    return [replace(entry, part=part_of(entry)) for entry in entries]
+    return [replace(entry, split=split_of(entry)) for entry in entries]
 
 
 def _reserve_test(entries: Sequence[_Entry], fraction: float, seed: int) -> list[_Entry]:
     """Add the data set's own test cases or, without any, move training patients to the test. Validation stays."""
-    used = _patients_in(entries, _Part.TRAINING, _Part.VALIDATION)
+    used = _patients_in(entries, _Split.TRAINING, _Split.VALIDATION)
     if any(entry.is_declared_test for entry in entries):
         tested = {entry for entry in entries if entry.is_declared_test and entry.patient not in used}
     else:
-        training = _patients_in(entries, _Part.TRAINING)
+        training = _patients_in(entries, _Split.TRAINING)
         reserved = reserve_for_test(training, _sound_patients(entries), round(fraction * len(used)), seed)
-        tested = {entry for entry in entries if entry.part is _Part.TRAINING and entry.patient in reserved}
-    return [replace(entry, part=_Part.TEST) if entry in tested else entry for entry in entries]
+        tested = {entry for entry in entries if entry.split is _Split.TRAINING and entry.patient in reserved}
+    return [replace(entry, split=_Split.TEST) if entry in tested else entry for entry in entries]
 
 
-def _parts_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Part]:
-    """Leave out unusable cases and copies. A declared split may list a copy, whose part the kept case then takes."""
+def _splits_of_usable_cases(entries: Sequence[_Entry], checked: Sequence[Checked[Any]]) -> list[_Split]:
+    """Leave out unusable cases and copies. A declared split may list a copy, whose split the kept case then takes."""
     by_content = {
-        (each.image_digest, each.label_digest): entry.part
+        (each.image_digest, each.label_digest): entry.split
         for entry, each in zip(entries, checked, strict=True)
-        if entry.part is not _Part.LEFT_OUT
+        if entry.split is not _Split.LEFT_OUT
     }
-    parts = []
+    splits = []
     for entry, each in zip(entries, checked, strict=True):
         if not each.is_usable:
-            parts.append(_Part.LEFT_OUT)
-        elif entry.part is _Part.LEFT_OUT:
-            parts.append(by_content.get((each.image_digest, each.label_digest), _Part.LEFT_OUT))
+            splits.append(_Split.LEFT_OUT)
+        elif entry.split is _Split.LEFT_OUT:
+            splits.append(by_content.get((each.image_digest, each.label_digest), _Split.LEFT_OUT))
         else:
-            parts.append(entry.part)
-    return parts
+            splits.append(entry.split)
+    return splits
 
 
-def _patients_in(entries: Sequence[_Entry], *parts: _Part) -> set[str]:
-    return {entry.patient for entry in entries if entry.part in parts}
+def _patients_in(entries: Sequence[_Entry], *splits: _Split) -> set[str]:
+    return {entry.patient for entry in entries if entry.split in splits}
 
 
 def _sound_patients(entries: Sequence[_Entry]) -> set[str]:

@@ -25,14 +25,14 @@ SPLIT = "split.json"
 _FOLDS = "splits_final.json"
 _TABLE = "meta.csv"
 SPLIT_FILES = (SPLIT, _FOLDS, _TABLE)
-_TABLE_SIDES = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
-_LIST_SIDES = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
+_TABLE_SPLITS = {"train": TRAINING, "val": VALIDATION, TRAINING: TRAINING, VALIDATION: VALIDATION, TEST: TEST}
+_LIST_SPLITS = {TRAINING: TRAINING, **dict.fromkeys(VALIDATION_KEYS, VALIDATION), **dict.fromkeys(TEST_KEYS, TEST)}
 _SPLIT_COLUMN = re.compile(r"""(^|[;,\t|])[\s"']*split[\s"']*($|[;,\t|])""", re.IGNORECASE)
 _ID_COLUMN = re.compile("image.?id", re.IGNORECASE)
 
 
 def follow_split_json(folder: Path, cases: Sequence[Case]) -> Sequence[Case]:
-    """Set the sides that a folder's split.json gives, if it has one."""
+    """Set the splits that a folder's split.json gives, if it has one."""
     if not os.path.lexists(folder / SPLIT):
         return cases
     listed = read_json(folder / SPLIT, Reason.MALFORMED)
@@ -49,7 +49,7 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
         RefusedError: one cannot be followed, or trains on cases that another holds out.
     """
     steps: list[tuple[str, Callable[[Sequence[Case]], Sequence[Case]]]] = []
-    if folder.format not in LISTED_FORMATS and (lists := listed_sides(folder, description)):
+    if folder.format not in LISTED_FORMATS and (lists := listed_splits(folder, description)):
         steps.append((DESCRIPTION, partial(_follow_lists, lists)))
     places = dict.fromkeys((description.folder, folder.root or description.folder))
     steps += [(_TABLE, partial(_follow_table, place / _TABLE)) for place in places if (place / _TABLE).exists()]
@@ -68,7 +68,7 @@ def declared_split(folder: Folder, description: Description) -> list[Proposal]:
 
 
 def with_sides(folder: Folder, description: Description) -> Folder:
-    """Set the sides of `declared_split`. It is kept for programs that were written against 0.2."""
+    """Set the splits of `declared_split`. It is kept for programs that were written against 0.2."""
     own = proposals_in(folder.cases + folder.test_cases, Rank.CASE_LIST, DESCRIPTION)
     declared = declared_split(folder, description)
     folder = resolve(folder, own + declared) if declared else folder
@@ -89,7 +89,7 @@ def _lists_folds(description: Description) -> bool:
     return isinstance(entries, list) and any(isinstance(entry, dict) and "fold" in entry for entry in entries)
 
 
-def listed_sides(folder: Folder, description: Description) -> dict[str, set[str]]:
+def listed_splits(folder: Folder, description: Description) -> dict[str, set[str]]:
     """Return the cases in each list of dataset.json, for a layout that finds its cases without these lists.
 
     Raises:
@@ -108,7 +108,7 @@ def with_test_scans(folder: Folder, description: Description) -> Folder:
 
 def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set[str], list[str]]]:
     """Return the cases of each list, and the names of its test scans that are no cases."""
-    lists = {key: description.document[key] for key in _LIST_SIDES if description.document.get(key)}
+    lists = {key: description.document[key] for key in _LIST_SPLITS if description.document.get(key)}
     if TRAINING not in lists and isinstance(named := description.document.get("dataset"), dict):
         # nnU-Net's training list. The key also serves for free descriptions.
         lists = {TRAINING: [entry for entry in named.values() if isinstance(entry, dict) and "images" in entry]} | lists
@@ -119,7 +119,7 @@ def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set
     found = {}
     for key, entries in lists.items():
         if not isinstance(entries, list):
-            raise invalid(f'must give "{key}" as a list of cases; correct or remove it')
+            raise invalid(f'must give "{key}" as a list of cases', "correct or remove it")
         known = set()
         scans = []
         for text in map(_first_text, entries):
@@ -129,14 +129,14 @@ def _read_lists(folder: Folder, description: Description) -> dict[str, tuple[set
             if case in names.names:
                 known.add(case)
             elif not os.path.lexists(path):
-                raise invalid(f'lists cases under "{key}" that are not in the folder; correct or remove them')
+                raise invalid(f'lists cases under "{key}" that are not in the folder', "correct or remove them")
             # A scan with the name of a case may be its converted copy, and that case would be trained on.
-            elif _LIST_SIDES[key] == TEST and ending_of(text) and names.resolve(scan) not in names.names:
+            elif _LIST_SPLITS[key] == TEST and ending_of(text) and names.resolve(scan) not in names.names:
                 scans.append(scan)
             else:
                 raise invalid(
-                    f'lists files under "{key}" that are no cases of a folder that is read as {folder.format}; '
-                    "list cases by their names, or remove that field"
+                    f'lists files under "{key}" that are no cases of a folder that is read as {folder.format}',
+                    "list cases by their names, or remove that field",
                 )
         found[key] = (known, scans)
     return found
@@ -164,19 +164,19 @@ def _file_key(path: Path) -> str:
 
 
 def _follow_lists(lists: dict[str, set[str]], cases: Sequence[Case]) -> Sequence[Case]:
-    sides: dict[str, str] = {}
+    splits: dict[str, str] = {}
     for key, names in lists.items():  # training comes first
-        if _LIST_SIDES[key] != TRAINING and not names.isdisjoint(lists.get(TRAINING, ())):
-            raise invalid("lists a case for training and also for validation or test; keep it in one list")
-        sides = dict.fromkeys(names, _LIST_SIDES[key]) | sides
-    return _with_found_sides(cases, sides, "" if TRAINING in lists else TRAINING)
+        if _LIST_SPLITS[key] != TRAINING and not names.isdisjoint(lists.get(TRAINING, ())):
+            raise invalid("lists a case for training and also for validation or test", "keep it in one list")
+        splits = dict.fromkeys(names, _LIST_SPLITS[key]) | splits
+    return _with_found_splits(cases, splits, "" if TRAINING in lists else TRAINING)
 
 
-def _with_found_sides(cases: Sequence[Case], sides: dict[str, str], unlisted: str) -> list[Case]:
-    found = [sides.get(normal_name(case.name), unlisted) for case in cases]
+def _with_found_splits(cases: Sequence[Case], splits: dict[str, str], unlisted: str) -> list[Case]:
+    found = [splits.get(normal_name(case.name), unlisted) for case in cases]
     # A part of the data set often comes with the whole table, and may have none of its few validation cases.
     undecided = None if VALIDATION in found else TRAINING
-    return [replace(case, side=None if side == undecided else side) for case, side in zip(cases, found, strict=True)]
+    return [replace(case, side=None if split == undecided else split) for case, split in zip(cases, found, strict=True)]
 
 
 def _holds_names(listed: Any, keys: set[str]) -> bool:
@@ -192,23 +192,27 @@ def _follow(
     trained = dict.fromkeys(map(names.resolve, training), TRAINING)
     held_out = dict.fromkeys(map(names.resolve, validation), VALIDATION)
     tested = dict.fromkeys(map(names.resolve, test), TEST)
-    sides = trained | held_out | tested
-    if absent := sides.keys() - names.names:
-        detail = f"lists {len(absent)} cases that are not in the folder; correct or remove their names"
+    splits = trained | held_out | tested
+    if absent := splits.keys() - names.names:
+        detail = f"lists {len(absent)} cases that are not in the folder"
+        remedy = "correct or remove their names"
     elif both := trained.keys() & held_out.keys():
-        detail = f"puts {len(both)} patients in both training and validation; keep each in one split"
+        detail = f"puts {len(both)} patients in both training and validation"
+        remedy = "keep each in one split"
     elif both := tested.keys() & (trained | held_out).keys():
-        detail = f"lists {len(both)} test cases for training or validation too; keep each in one split"
+        detail = f"lists {len(both)} test cases for training or validation too"
+        remedy = "keep each in one split"
     elif any(case.side in (VALIDATION, TEST) and normal_name(case.name) in trained for case in cases):
-        detail = "trains on cases that the data set holds out elsewhere; keep one of the two splits"
+        detail = "trains on cases that the data set holds out elsewhere"
+        remedy = "keep one of the two splits"
     else:
-        return [replace(case, side=sides.get(normal_name(case.name), "")) for case in cases]
-    raise RefusedError(Reason.MALFORMED, f"{source} {detail}")
+        return [replace(case, side=splits.get(normal_name(case.name), "")) for case in cases]
+    raise RefusedError(Reason.MALFORMED, f"{source} {detail}", remedy)
 
 
 def _follow_fold(path: Path, fold: int, cases: Sequence[Case]) -> list[Case]:
     if not path.exists():
-        raise invalid(f'has a "validationFold", but there are no folds; put {_FOLDS} beside it')
+        raise invalid('has a "validationFold", but there are no folds', f"put {_FOLDS} beside it")
     folds = read_json(path, Reason.MALFORMED)
     if not isinstance(folds, list) or fold >= len(folds) or not _holds_names(folds[fold], {"train", "val"}):
         detail = f'{_FOLDS} must be a list with {{"train": [case names], "val": [case names]}} at position {fold}'
@@ -218,15 +222,18 @@ def _follow_fold(path: Path, fold: int, cases: Sequence[Case]) -> list[Case]:
 
 def _follow_table(path: Path, cases: Sequence[Case]) -> Sequence[Case]:
     names = CaseNames(case.name for case in cases)
-    sides = {names.resolve(name): side for name, side in _read_table(path).items()}
-    if not sides:
+    splits = {names.resolve(name): split for name, split in _read_table(path).items()}
+    if not splits:
         return cases
-    if names.names.isdisjoint(sides):
-        detail = f'no "image_id" in {_TABLE} is the name of a case; correct them, or remove its column "split"'
-        raise RefusedError(Reason.MALFORMED, detail)
-    if any(case.side is not None and sides.get(normal_name(case.name), "") != case.side for case in cases):
-        raise RefusedError(Reason.MALFORMED, f"{_TABLE} and dataset.json split differently; keep one of the two splits")
-    return _with_found_sides(cases, sides, "")
+    if names.names.isdisjoint(splits):
+        cause = f'no "image_id" in {_TABLE} is the name of a case'
+        remedy = 'correct them, or remove its column "split"'
+        raise RefusedError(Reason.MALFORMED, cause, remedy)
+    if any(case.side is not None and splits.get(normal_name(case.name), "") != case.side for case in cases):
+        raise RefusedError(
+            Reason.MALFORMED, f"{_TABLE} and dataset.json split differently", "keep one of the two splits"
+        )
+    return _with_found_splits(cases, splits, "")
 
 
 def _declares_split(line: str) -> bool:
@@ -240,16 +247,16 @@ def _read_table(path: Path) -> dict[str, str]:
     if start is None:
         return {}
     form = f'{_TABLE} must give each "image_id" one "split": train, val or test'
-    sides: dict[str, str] = {}
+    splits: dict[str, str] = {}
     rows = csv.reader(lines[start:], delimiter=max(";,\t|", key=lines[start].count), skipinitialspace=True)
     try:
         columns = [cell.strip().lower() for cell in next(rows)]
         for row in rows:
             cells = dict(zip(columns, map(str.strip, row), strict=False))
             if any(cells.values()):
-                side = _TABLE_SIDES[cells["split"].lower()]
-                if sides.setdefault(normal_name(cells["image_id"]), side) != side:
+                split = _TABLE_SPLITS[cells["split"].lower()]
+                if splits.setdefault(normal_name(cells["image_id"]), split) != split:
                     raise KeyError
     except (KeyError, csv.Error):
-        raise RefusedError(Reason.MALFORMED, f"{form}; correct line {start + rows.line_num}") from None
-    return sides
+        raise RefusedError(Reason.MALFORMED, form, f"correct line {start + rows.line_num}") from None
+    return splits

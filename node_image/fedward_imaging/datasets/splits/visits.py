@@ -10,7 +10,7 @@ _LAST_PART = re.compile(r"(?<=.)[-_. (]+[^-_. (]*$|(?<=\d)[A-Za-z]$")
 """What follows the last separator, or one letter after a number."""
 _LETTERS_AFTER_NUMBER = re.compile(r"(?<=\d)[A-Za-z]{1,2}(?![A-Za-z\d])")
 _VISIT_LETTERS = ("a", "b", "c", "l", "r")
-"""These count visits or name sides."""
+"""These count visits or name splits."""
 _SERIAL_NUMBER = re.compile(r"(?!(19|20)\d\d(\d{4})?$)[A-Z]*\d[A-Z\d]{2,}")
 """A serial number has three characters or more, and is no year or date."""
 _TCGA_PATIENT = re.compile(r"TCGA[-_]\w{2}[-_][A-Z\d]{4}")

@@ -31,10 +31,9 @@ _UNKNOWN = re.compile(r"n/?a|nan|<na>|null|unknown|\?+|#(n/?[a-z]|[a-z/0]+[!?])"
 class ColumnMissingError(TableError):
     """A table lacks a column. The explanation lists those that it has."""
 
-    def __init__(self, table: Table, detail: str) -> None:
-        super().__init__(table.path, detail, table.columns)
-        cause, _, remedy = self.explanation.partition("; ")
-        self.explanation = f"{cause}, only {listed(self.columns, 20)}; {remedy}"
+    def __init__(self, table: Table, detail: str, remedy: str = "") -> None:
+        super().__init__(table.path, detail, table.columns, remedy)
+        self.site_cause += f", only {listed(self.columns, 20)}"
 
 
 def is_key(name: str) -> bool:
@@ -55,7 +54,7 @@ def only_column(table: Table, found: Sequence[int], what: str) -> int | None:
     """
     if len({tuple(row.cells[index] for row in table.rows) for index in found}) > 1:
         positions = " and ".join(str(index + 1) for index in found)
-        raise table.invalid(f"names {what} in the columns {positions} of line {table.header.line}; keep one of them")
+        raise table.invalid(f"names {what} in the columns {positions} of line {table.header.line}", "keep one of them")
     return found[0] if found else None
 
 
@@ -73,7 +72,7 @@ def declared_column(table: Table, name: str, role: str) -> int:
     found = [index for index, own in enumerate(table.columns) if class_name(own) == class_name(name)]
     column = only_column(table, found, f"the {role}")
     if column is None:
-        raise ColumnMissingError(table, f'lacks the "{role}Column" of dataset.json; correct that name')
+        raise ColumnMissingError(table, f'lacks the "{role}Column" of dataset.json', "correct that name")
     return column
 
 
@@ -95,9 +94,11 @@ def target_column(table: Table, target: str) -> int:
     column = only_column(table, found, f'"{target}"')
     if column is None:
         detail = f'has no column "{target}" in line {table.header.line}'
-        raise ColumnMissingError(table, f"{detail}; correct the target, or give the column that name")
+        raise ColumnMissingError(table, detail, "correct the target, or give the column that name")
     if is_key(target):
-        raise table.invalid(f'names cases, patients or the split in its column "{target}"; choose a column of classes')
+        raise table.invalid(
+            f'names cases, patients or the split in its column "{target}"', "choose a column of classes"
+        )
     return column
 
 
@@ -135,5 +136,5 @@ def identifier_in(table: Table, row: Row, column: int) -> str:
     cell = row.cells[column]
     if ROUNDED.fullmatch(cell):
         detail = f"has a name in line {row.line} that a spreadsheet has rounded to a number such as 1.2E+11"
-        raise table.invalid(f"{detail}; format column {column + 1} as text, and fill it again")
+        raise table.invalid(detail, f"format column {column + 1} as text, and fill it again")
     return without_decimals(cell)

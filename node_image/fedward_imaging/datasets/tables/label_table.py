@@ -1,4 +1,4 @@
-"""Give scans their classes, patients and sides from a table of labels."""
+"""Give scans their classes, patients and splits from a table of labels."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fedward_imaging.datasets.cases import TEST, Case
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.names import stem_of
 from fedward_imaging.datasets.refusals import ExplainedError, competing, setting
-from fedward_imaging.datasets.splits.split_names import folder_side, side_named, side_within
+from fedward_imaging.datasets.splits.split_names import folder_split, split_named, split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Row, Table, read_table
@@ -81,7 +81,7 @@ def check_header(table: Table, index: RowIndex) -> None:
     """Refuse a table without a header."""
     if lacks_header(table, index):
         detail = f"has no header, since line {table.header.line} names a scan"
-        raise table.invalid(f"{detail}; add a first line that names the columns, such as image,diagnosis")
+        raise table.invalid(detail, "add a first line that names the columns, such as image,diagnosis")
 
 
 def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description: Description) -> Layout:
@@ -102,8 +102,8 @@ def layout_of(table: Table, index: RowIndex, targets: Sequence[str], description
         if (case := next(filter(search.matches, candidates), None)) is not None:
             return Layout(case, patient, split, positions, is_loose)
     detail = f"names no scan of the folder below its header in line {table.header.line}"
-    refused = table.invalid(f'{detail}; give files in a column "image", or names of cases in a column "case"')
-    raise NoScanNamedError(refused.reason, refused.detail, refused.explanation)
+    refused = table.invalid(detail, 'give files in a column "image", or names of cases in a column "case"')
+    raise NoScanNamedError(refused.reason, refused.cause, refused.site_cause, refused.remedy)
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,7 +170,7 @@ class _CaseColumns:
 
 
 def with_rows(
-    table: Table, layout: Layout, index: RowIndex, description: Description, side: str | None = None
+    table: Table, layout: Layout, index: RowIndex, description: Description, split: str | None = None
 ) -> list[Case]:
     """Return the scans with their rows' values, and then a case with a fault for each row that names no scan.
 
@@ -179,7 +179,7 @@ def with_rows(
         layout: its columns.
         index: of the scans.
         description: what its cells mean.
-        side: that which the table is named after. It tells train/1.png from test/1.png.
+        split: that which the table is named after. It tells train/1.png from test/1.png.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN, with the line of a row that is ambiguous or contradicts another.
@@ -190,11 +190,11 @@ def with_rows(
     has_studies = False
     for row in table.rows:
         cell = columns.identifier_in(table, row, layout.case)
-        found = _on_side(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), side)
+        found = _in_split(index, index.find(cell, is_patient=is_by_patient, is_loose=layout.is_loose), split)
         if len(found) > 1 and not is_by_patient:
             if not index.is_study(cell):
                 detail = f"has a name in line {row.line} that fits {len(found)} scans"
-                raise table.invalid(f"{detail}; give the file with its folder and ending")
+                raise table.invalid(detail, "give the file with its folder and ending")
             has_studies = True
         for position in found:
             rows[position].append(row)
@@ -204,21 +204,22 @@ def with_rows(
         layout = replace(layout, patient=layout.case)  # the views of a study must stay together
     cases = [_described(table, layout, scan, rows[position], description) for position, scan in enumerate(index.scans)]
     lines = listed(str(row.line) for row in strays)
-    detail = f"{table.title} names no scan of the folder in line {lines}; correct the name, or remove the row"
+    detail = f"{table.title} names no scan of the folder in line {lines}"
+    remedy = "correct the name, or remove the row"
     for row in strays:
         name = stem_of(re.split(r"[/\\]", row.cells[layout.case])[-1]) or f"line {row.line}"
-        stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail))
+        stray = Case(name, {}, None, fault=(Reason.CASE_UNREADABLE, detail, remedy))
         cases.append(_described(table, layout, stray, [row], description))
     return cases
 
 
-def _on_side(index: RowIndex, found: frozenset[int], side: str | None) -> frozenset[int]:
-    """Prefer the scans in the folder of a table's side. A table for training never means one in that for testing."""
-    if side is None:
+def _in_split(index: RowIndex, found: frozenset[int], split: str | None) -> frozenset[int]:
+    """Prefer the scans in the folder of a table's split. A table for training never means one in that for testing."""
+    if split is None:
         return found
-    sides = {each: folder_side(folders_of(index.root, index.scans[each].files[0])) for each in found}
-    own = frozenset(each for each in found if sides[each] == side)
-    return own or frozenset(each for each in found if sides[each] != TEST)
+    splits = {each: folder_split(folders_of(index.root, index.scans[each].files[0])) for each in found}
+    own = frozenset(each for each in found if splits[each] == split)
+    return own or frozenset(each for each in found if splits[each] != TEST)
 
 
 def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], description: Description) -> Case:
@@ -230,7 +231,7 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         given = {line: value for line, value in values.items() if value}
         if len({compared[line] for line in given}) > 1:
             detail = f"gives one scan different values for {what} in the lines {listed(map(str, given))}"
-            raise table.invalid(f"{detail}; keep one row for each scan")
+            raise table.invalid(detail, "keep one row for each scan")
         return next(iter(given.values()), None)
 
     classes = {}
@@ -238,33 +239,33 @@ def _described(table: Table, layout: Layout, scan: Case, rows: Sequence[Row], de
         cells = {row.line: columns.class_in(columns.meaning_of(row.cells[column], target, description)) for row in rows}
         if name := agreed(f'"{target}"', cells, {line: class_name(cell or "") for line, cell in cells.items()}):
             classes[target] = name
-    patient = side = None
+    patient = split = None
     if layout.patient is not None:
         names = {row.line: columns.identifier_in(table, row, layout.patient) for row in rows}
         names = {line: name for line, name in names.items() if columns.class_in(name)}
         patient = agreed("the patient", names, {line: caseless(name) for line, name in names.items()})
     if layout.split is not None:
-        sides = {row.line: side_in(table, row, layout.split) for row in rows}
-        side = agreed("the split", sides, sides)
-    if side and scan.side is not None and side != scan.side:
+        splits = {row.line: split_in(table, row, layout.split) for row in rows}
+        split = agreed("the split", splits, splits)
+    if split and scan.side is not None and split != scan.side:
         detail = f"{table.title} splits differently in line {rows[0].line} than the data set's other files"
-        raise RefusedError(Reason.MALFORMED, f"{detail}; keep one of the two splits")
+        raise RefusedError(Reason.MALFORMED, detail, "keep one of the two splits")
     return replace(
         scan,
         classes=classes,
         patient=patient or scan.patient,
-        side=side or scan.side,
+        side=split or scan.side,
         lines=tuple(row.line for row in rows),
         table=table.path,
         aliases=(*(row.cells[layout.case] for row in rows), *filter(None, [scan.patient])),
     )
 
 
-def side_in(table: Table, row: Row, column: int) -> str:
-    """Return the side in a cell of the split, or "" if it is empty."""
+def split_in(table: Table, row: Row, column: int) -> str:
+    """Return the split that a cell names, or "" if it is empty."""
     cell = row.cells[column]
-    side = side_named(cell) or side_within(cell) if columns.class_in(cell) else ""
-    if side is None:
+    split = split_named(cell) or split_within(cell) if columns.class_in(cell) else ""
+    if split is None:
         detail = f'{table.title} must give the "split" as train, val or test, or leave it empty'
-        raise RefusedError(Reason.MALFORMED, f"{detail}; correct line {row.line}")
-    return side
+        raise RefusedError(Reason.MALFORMED, detail, f"correct line {row.line}")
+    return split

@@ -15,13 +15,13 @@ from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import setting
 from fedward_imaging.datasets.splits.proposals import Proposal, Rank, Topic
 from fedward_imaging.datasets.splits.split_files import SPLIT
-from fedward_imaging.datasets.splits.split_names import side_within
+from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, lacks_header
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.tables.table_reading import Reading, read_rows
-from fedward_imaging.datasets.tables.table_search import Candidates, are_sides, find_tables, table_side
+from fedward_imaging.datasets.tables.table_search import Candidates, are_splits, find_tables, table_split
 from fedward_protocol.datasets.classes import Wanted, class_name
 from fedward_protocol.datasets.notices import NoticeCode
 from fedward_protocol.reasons import RefusedError
@@ -33,7 +33,7 @@ _LONGEST_LIST = 1 << 20
 
 
 def read_beside_masks(folder: Folder, files: Sequence[Path], description: Description) -> tuple[Folder, list[Proposal]]:
-    """Propose the patients and sides of the first table that names most scans. Any other may serve another purpose.
+    """Propose the patients and splits of the first table that names most scans. Any other may serve another purpose.
 
     Returns:
         The folder with that table and the warnings about others, and the proposals.
@@ -49,9 +49,9 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
         for fault in candidates.faults:
             warned = with_lost_columns(warned, fault.columns, fault)
         choices = [candidates.tables] if candidates.are_chosen else [[table] for table in candidates.tables]
-        sided = [table for table in candidates.tables if table_side(root, table.path)]
-        if not candidates.are_chosen and len(sided) > 1 and are_sides(root, [table.path for table in sided]):
-            choices.insert(0, sided)
+        placed = [table for table in candidates.tables if table_split(root, table.path)]
+        if not candidates.are_chosen and len(placed) > 1 and are_splits(root, [table.path for table in placed]):
+            choices.insert(0, placed)
     for tables in choices:
         try:
             reading = read_rows(tables, index, {}, description)
@@ -70,7 +70,7 @@ def read_beside_masks(folder: Folder, files: Sequence[Path], description: Descri
 def read_beside_classes(
     folder: Folder, candidates: Candidates, wanted: Wanted, description: Description
 ) -> tuple[Folder, list[Proposal]]:
-    """Propose patients and sides from the columns that dataset.json names, and warn of those that it does not.
+    """Propose patients and splits from the columns that dataset.json names, and warn of those that it does not.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if no table that names the scans has such a declared column.
@@ -113,7 +113,7 @@ def with_unread_table(folder: Folder, table: Table, index: RowIndex, refused: Re
 
 
 def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedError) -> Folder:
-    """Warn if the columns of a faulty table have the patients or sides that the cases lack."""
+    """Warn if the columns of a faulty table have the patients or splits that the cases lack."""
 
     def has(role: re.Pattern[str]) -> bool:
         return any(columns.has_role(name, role) for name in names)
@@ -124,9 +124,8 @@ def with_lost_columns(folder: Folder, names: Sequence[str], refused: RefusedErro
         code, lost = NoticeCode.SPLIT_NOT_APPLIED, "split"
     else:
         return folder
-    cause, _, remedy = refused.detail.partition("; ")
-    message = f"a table with the {lost} of the cases is not used, because {cause}"
-    return replace(folder, notices=(*folder.notices, Notice(code, 1, message, f"To use it, {remedy}.")))
+    message = f"a table with the {lost} of the cases is not used, because {refused.cause}"
+    return replace(folder, notices=(*folder.notices, Notice(code, 1, message, f"To use it, {refused.remedy}.")))
 
 
 def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
@@ -137,15 +136,15 @@ def with_unread_lists(folder: Folder, files: Sequence[Path]) -> Folder:
     index = RowIndex(folder.root, folder.cases)
     read = {table.path for table in folder.tables}
     texts = [path for path in files if path.suffix.lower() in (".txt", ".csv")]
-    held_out = (path for path in texts if path not in read and side_within(path.stem) in (VALIDATION, TEST))
+    held_out = (path for path in texts if path not in read and split_within(path.stem) in (VALIDATION, TEST))
     is_warned = any(each.code == NoticeCode.SPLIT_NOT_APPLIED for each in folder.notices)
     classified = {position for position, case in enumerate(folder.cases) if case.classes or not folder.targets}
 
     def holds_out(path: Path) -> bool:
         scans = classified & _listed_scans(path, index, _START_OF_LIST)
-        if scans and side_within(path.stem) == TEST:
+        if scans and split_within(path.stem) == TEST:
             # A test set with its own numbering repeats names of the training list, and means other files.
-            for other in islice((each for each in texts if side_within(each.stem) == TRAINING), _MOST_LISTS):
+            for other in islice((each for each in texts if split_within(each.stem) == TRAINING), _MOST_LISTS):
                 scans -= _listed_scans(other, index, _LONGEST_LIST)
         return bool(scans)
 
@@ -166,9 +165,9 @@ def _listed_scans(path: Path, index: RowIndex, length: int) -> set[int]:
 
 
 def check_declared_columns(folder: Folder, description: Description) -> None:
-    """Refuse a declared column of patients or sides that is in no table that was read."""
+    """Refuse a declared column of patients or splits that is in no table that was read."""
     for role in _lacking(folder, description):
-        raise invalid(f'has a "{role}Column" that no table of the scans has; correct that name')
+        raise invalid(f'has a "{role}Column" that no table of the scans has', "correct that name")
 
 
 def _lacking(folder: Folder, description: Description) -> dict[str, str]:
@@ -188,7 +187,7 @@ def _declared_columns(folder: Folder, reading: Reading, description: Description
 
 
 def _warn(folder: Folder, reading: Reading) -> Folder:
-    """Add the warnings about a table's patients and sides, unless the cases have these or such a warning already."""
+    """Add the warnings about a table's patients and splits, unless the cases have these or such a warning already."""
     rows = [row for row, case in zip(reading.cases, folder.cases, strict=True) if row.lines and case.classes]
     found = {each.code: each for each in reading.notices} if rows else {}
     patients = [row.patient for row in rows if row.patient]

@@ -14,7 +14,7 @@ from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import NoScanNamedError, layout_of, read_label_table, with_rows
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table, TableError
-from fedward_imaging.datasets.tables.table_search import readable_tables, table_side
+from fedward_imaging.datasets.tables.table_search import readable_tables, table_split
 from fedward_imaging.datasets.tasks import find_labelled
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.datasets.comparison import listed
@@ -105,11 +105,13 @@ def _cells(
         except NoScanNamedError as error:
             unrelated.append(error)
             continue
-        cases = with_rows(table, replace(layout, split=None), index, description, table_side(index.root, table.path))
+        cases = with_rows(table, replace(layout, split=None), index, description, table_split(index.root, table.path))
         for case in cases[: len(index.scans)]:
             cell = case.classes.get(column)
             if cell is not None and class_name(cells.setdefault(case.name, cell)) != class_name(cell):
-                raise table.invalid(f"contradicts another table in line {case.lines[0]}; keep the column in one table")
+                raise table.invalid(
+                    f"contradicts another table in line {case.lines[0]}", "keep the column in one table"
+                )
     if not cells and (unrelated or faults):
         raise (*unrelated, *faults)[0]
     return cells

@@ -57,9 +57,9 @@ class Table:
         """What an error calls it."""
         return _title(self.path)
 
-    def invalid(self, detail: str) -> TableError:
+    def invalid(self, detail: str, remedy: str = "") -> TableError:
         """Return the error for a table that cannot be followed."""
-        return TableError(self.path, detail, self.columns)
+        return TableError(self.path, detail, self.columns, remedy)
 
 
 class TableError(ExplainedError):
@@ -69,8 +69,8 @@ class TableError(ExplainedError):
         columns: those that it has, if its header was read. They are not in the detail, which can leave the site.
     """
 
-    def __init__(self, path: Path, detail: str, columns: Sequence[str] = ()) -> None:
-        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, f"{_title(path)} {detail}", f"{path.name} {detail}")
+    def __init__(self, path: Path, detail: str, columns: Sequence[str] = (), remedy: str = "") -> None:
+        super().__init__(Reason.DATASET_FORMAT_UNKNOWN, f"{_title(path)} {detail}", f"{path.name} {detail}", remedy)
         self.columns = tuple(filter(None, columns))
 
 
@@ -104,11 +104,11 @@ def read_table(path: Path, is_known: Callable[[str], bool]) -> Table:
     try:
         text = read_text(path, Reason.DATASET_FORMAT_UNKNOWN, decode_text)
     except RefusedError as refused:
-        raise TableError(path, refused.detail.removeprefix(f"{path.name} ")) from refused
+        raise TableError(path, refused.cause.removeprefix(f"{path.name} "), remedy=refused.remedy) from refused
     headers = [_best_header(_first_rows(text, delimiter), is_known) for delimiter in _DELIMITERS]
     candidates = [(*found, delimiter) for found, delimiter in zip(headers, _DELIMITERS, strict=True) if found]
     if not candidates:
-        raise TableError(path, "has no header with two or more columns; separate them by commas or semicolons")
+        raise TableError(path, "has no header with two or more columns", remedy="separate them by commas or semicolons")
     _, header, delimiter = max(candidates, key=lambda candidate: candidate[0])
     return _table(path, header, _rows(path, text, delimiter, header), f"put text with {delimiter!r} in quotes, or ")
 
@@ -118,7 +118,7 @@ def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
     try:
         sheets = read_sheets(path)
     except WorkbookError as error:
-        raise TableError(path, str(error)) from error
+        raise TableError(path, error.cause, remedy=error.remedy) from error
     candidates = []
     for sheet in sheets:
         width = max((len(cells) for _, cells in sheet), default=0)
@@ -127,11 +127,12 @@ def _read_workbook(path: Path, is_known: Callable[[str], bool]) -> Table:
             (known, *_), header = found
             candidates.append((known, header, [row for row in rows if row.line >= header.line]))
     if not candidates:
-        raise TableError(path, "has no sheet with a header of two or more columns; add one above the rows")
+        raise TableError(path, "has no sheet with a header of two or more columns", remedy="add one above the rows")
     most, header, rows = max(candidates, key=lambda candidate: candidate[0])
     if most and sum(known == most for known, _, _ in candidates) > 1:
-        detail = "has several sheets that may hold the labels; hide the others, or save each as CSV"
-        raise TableError(path, detail, header.cells)
+        cause = "has several sheets that may hold the labels"
+        remedy = "hide the others, or save each as CSV"
+        raise TableError(path, cause, header.cells, remedy=remedy)
     return _table(path, header, rows, "")
 
 
@@ -141,13 +142,13 @@ def _table(path: Path, header: Row, found: Sequence[Row], advice: str) -> Table:
     for row in found:
         if any(row.cells[width:]):
             detail = f"has more cells in line {row.line} than its header in line {header.line}"
-            raise TableError(path, f"{detail}; {advice}name the column", header.cells)
+            raise TableError(path, detail, header.cells, remedy=f"{advice}name the column")
         cells = (*row.cells, *[""] * width)[:width]
         # Tables that were joined repeat their header.
         if any(cells) and cells != header.cells:
             rows.append(Row(row.line, cells))
     if not rows:
-        raise TableError(path, f"has no row below its header in line {header.line}; add one for each case")
+        raise TableError(path, f"has no row below its header in line {header.line}", remedy="add one for each case")
     return Table(path, header, tuple(rows))
 
 
@@ -187,10 +188,11 @@ def _rows(path: Path, text: str, delimiter: str, header: Row) -> list[Row]:
             rows.append(_row(line, cells))
             line = first_line + reader.line_num
     except csv.Error:
-        raise TableError(path, f"cannot be read from line {line} on; check its quotes", header.cells) from None
+        raise TableError(path, f"cannot be read from line {line} on", header.cells, remedy="check its quotes") from None
     if rows[-1].cells != ("end",):
-        detail = f"opens a quote in line {rows[-1].line} and never closes it; close or remove it"
-        raise TableError(path, detail, header.cells)
+        cause = f"opens a quote in line {rows[-1].line} and never closes it"
+        remedy = "close or remove it"
+        raise TableError(path, cause, header.cells, remedy=remedy)
     return rows[:-1]
 
 

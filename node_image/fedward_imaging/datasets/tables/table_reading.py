@@ -16,7 +16,7 @@ from fedward_imaging.datasets.tables.finding_lists import findings_in, listed_ta
 from fedward_imaging.datasets.tables.label_table import Layout, check_header, layout_of, possible_targets, with_rows
 from fedward_imaging.datasets.tables.row_index import RowIndex
 from fedward_imaging.datasets.tables.table import Table, is_named_labels
-from fedward_imaging.datasets.tables.table_search import declared_name, table_side
+from fedward_imaging.datasets.tables.table_search import declared_name, table_split
 from fedward_imaging.datasets.tables.unused_columns import unclear_cell_notices, unused_column_notices
 from fedward_protocol.datasets.classes import MOST_TARGETS, Wanted, class_name
 from fedward_protocol.datasets.comparison import listed
@@ -81,7 +81,7 @@ def read_classes(tables: Sequence[Table], index: RowIndex, wanted: Wanted, descr
         wanted = dict(islice(offered.items(), MOST_TARGETS))
     if len(wanted) > MOST_TARGETS:
         detail = f"lists {len(wanted)} findings, and a job has at most {MOST_TARGETS} targets"
-        raise tables[0].invalid(f"{detail}; name the findings that you need as targets")
+        raise tables[0].invalid(detail, "name the findings that you need as targets")
     lists = _lists(tables, wanted)
     extended = []
     for table in tables:
@@ -100,14 +100,14 @@ def read_rows(
     description: Description,
     lists: Mapping[str, str] | None = None,
 ) -> Reading:
-    """Give scans their patients, their sides, and the classes of exactly these columns."""
+    """Give scans their patients, their splits, and the classes of exactly these columns."""
     layouts = [layout_of(table, index, list(wanted), description) for table in tables]
     cases = list(index.scans)
     for table, layout in zip(tables, layouts, strict=True):
         is_plain = len(tables) == 1 and is_named_labels(table.path)
-        side = None if is_plain else table_side(index.root, table.path)
-        for position, case in enumerate(with_rows(table, layout, index, description, side)):
-            placed = replace(case, side=case.side or side) if len(tables) > 1 and layout.split is None else case
+        split = None if is_plain else table_split(index.root, table.path)
+        for position, case in enumerate(with_rows(table, layout, index, description, split)):
+            placed = replace(case, side=case.side or split) if len(tables) > 1 and layout.split is None else case
             if position >= len(index.scans):
                 cases.append(placed)
             elif case.lines and cases[position].lines:
@@ -121,10 +121,10 @@ def read_rows(
     # The cases also carry what the scans had before, which is not the table's to propose.
     pairs = list(zip_longest(cases, index.scans, fillvalue=Case("", {}, None)))
     patients = [(case, case.patient) for case, scan in pairs if case.patient != scan.patient]
-    sides = [(case, case.side) for case, scan in pairs if case.side != scan.side]
+    splits = [(case, case.side) for case, scan in pairs if case.side != scan.side]
     rank = Rank.LABEL_TABLE if wanted else Rank.FOUND_TABLE
     proposals = propose(Topic.PATIENTS, rank if "patients" in uses else Rank.STUDY, names, patients)
-    proposals += propose(Topic.SPLIT, rank, names, sides)
+    proposals += propose(Topic.SPLIT, rank, names, splits)
     reading = Reading(cases, wanted, {}, tuple(tables), (), sources, uses, proposals)
     return replace(reading, notices=_notices(reading, layouts[0], index, description))
 
@@ -163,11 +163,11 @@ def _one_for_each_finding(tables: Sequence[Table], wanted: Wanted) -> Wanted:
 
 def _check_columns(table: Table, wanted: Wanted) -> None:
     if not wanted:
-        raise table.invalid(f"has no column of classes in line {table.header.line}; add one, such as diagnosis")
+        raise table.invalid(f"has no column of classes in line {table.header.line}", "add one, such as diagnosis")
     for target, classes in wanted.items():
         column = columns.target_column(table, target)
         if not classes and (cause := columns.why_no_classes(table, column)):
-            raise table.invalid(f'{cause}, in its column "{target}"; choose a column of classes')
+            raise table.invalid(f'{cause}, in its column "{target}"', "choose a column of classes")
 
 
 def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Description) -> None:
@@ -175,7 +175,7 @@ def check_allowed(wanted: Wanted, lists: Mapping[str, str], description: Descrip
     declared = set(map(class_name, description.targets))
     for target in wanted:
         if declared and declared.isdisjoint({class_name(target), class_name(lists.get(target, target))}):
-            raise invalid(f'does not list "{target}" under "targets"; choose one of those, or add it')
+            raise invalid(f'does not list "{target}" under "targets"', "choose one of those, or add it")
 
 
 def _notices(reading: Reading, layout: Layout, index: RowIndex, description: Description) -> tuple[Notice, ...]:

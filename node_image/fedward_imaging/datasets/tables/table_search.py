@@ -8,7 +8,7 @@ from pathlib import Path
 
 from fedward_imaging.datasets.description import Description, invalid
 from fedward_imaging.datasets.refusals import competing, setting
-from fedward_imaging.datasets.splits.split_names import folder_side
+from fedward_imaging.datasets.splits.split_names import folder_split
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.label_table import TABLE, read_label_table
 from fedward_imaging.datasets.tables.table import READABLE_ENDINGS, Table, TableError, is_named_labels
@@ -72,20 +72,20 @@ def readable_tables(root: Path, files: Sequence[Path]) -> list[Path]:
     return sorted(paths, key=lambda path: len(path.parts))[:_MOST_TABLES]
 
 
-def table_side(root: Path, path: Path) -> str | None:
-    """Return the side that a table is named after, as train.csv and valid/labels.csv are."""
-    return folder_side([*folders_of(root, path), path.stem])
+def table_split(root: Path, path: Path) -> str | None:
+    """Return the split that a table is named after, as train.csv and valid/labels.csv are."""
+    return folder_split([*folders_of(root, path), path.stem])
 
 
 def one_reading(root: Path, tables: Sequence[Table], targets: Sequence[str], description: Description) -> list[Table]:
-    """Return the tables to read among several that fit: one, or one for each side of a split.
+    """Return the tables to read among several that fit: one, or one for each split.
 
     Raises:
         RefusedError: DATASET_FORMAT_UNKNOWN if they compete.
     """
     # A form for handing in predictions has one class throughout.
     tables = [table for table in tables if _has_several_classes(table, targets)] or tables
-    if len(tables) < 2 or are_sides(root, [table.path for table in tables]):
+    if len(tables) < 2 or are_splits(root, [table.path for table in tables]):
         return list(tables)
     names = [declared_name(table.path, description) for table in tables]
     choices = [*names[:4], names]
@@ -104,29 +104,31 @@ def declared_tables(files: Sequence[Path], description: Description, tables: Seq
     by_name = {declared_name(path, description): path for path in files}
     names = [name.replace("\\", "/").removeprefix("./") for name in tables]
     if not by_name.keys() >= set(names):
-        raise invalid(f'has a "{key}" that is not in the folder; give its path from dataset.json, with its ending')
+        raise invalid(f'has a "{key}" that is not in the folder', "give its path from dataset.json, with its ending")
     return [by_name[name] for name in dict.fromkeys(names)]
 
 
 def _named(root: Path, files: Sequence[Path], description: Description) -> list[Path]:
-    """Return the topmost labels.csv, or one for each side. A workbook counts only without any."""
+    """Return the topmost labels.csv, or one for each split. A workbook counts only without any."""
     paths = [] if description.class_folders else list(filter(is_named_labels, files))
     texts = [path for path in paths if path.suffix.lower() in (".csv", ".tsv", ".txt")]
     readable = texts or [path for path in paths if path.suffix.lower() in READABLE_ENDINGS]
     if paths and not readable:
-        detail = f"the labels are in a spreadsheet's own format, which is not read; save the sheet as CSV in {TABLE}"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+        cause = "the labels are in a spreadsheet's own format, which is not read"
+        remedy = f"save the sheet as CSV in {TABLE}"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     depth = min((len(path.parts) for path in readable), default=0)
     topmost = [path for path in readable if len(path.parts) == depth]
-    if len(topmost) > 1 and not are_sides(root, topmost):
-        detail = f"the folder holds several tables of labels; keep one {TABLE}, or give the folder of one data set"
-        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, detail)
+    if len(topmost) > 1 and not are_splits(root, topmost):
+        cause = "the folder holds several tables of labels"
+        remedy = f"keep one {TABLE}, or give the folder of one data set"
+        raise RefusedError(Reason.DATASET_FORMAT_UNKNOWN, cause, remedy)
     return topmost
 
 
-def are_sides(root: Path, paths: Sequence[Path]) -> bool:
-    """Return whether each table is named after another side of a split."""
-    return len({table_side(root, path) for path in paths} - {None}) == len(paths)
+def are_splits(root: Path, paths: Sequence[Path]) -> bool:
+    """Return whether each table is named after another split."""
+    return len({table_split(root, path) for path in paths} - {None}) == len(paths)
 
 
 def _has_several_classes(table: Table, targets: Sequence[str]) -> bool:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from fedward_imaging.datasets.cases import Case, Notice, notice_about
 from fedward_imaging.datasets.description import Description
 from fedward_imaging.datasets.refusals import setting
-from fedward_imaging.datasets.splits.split_names import side_within
+from fedward_imaging.datasets.splits.split_names import split_within
 from fedward_imaging.datasets.tables import columns
 from fedward_imaging.datasets.tables.table import Table
 from fedward_imaging.datasets.words import folder_words
@@ -36,7 +36,7 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
     Args:
         table: one of labels.
         unused: its columns that are read as nothing.
-        cases: those that have a row in it, with the patients and sides that they had before.
+        cases: those that have a row in it, with the patients and splits that they had before.
     """
     rows = {row.line: row for row in table.rows}
     names = [case.name for case in cases]
@@ -51,15 +51,15 @@ def unused_column_notices(table: Table, unused: Sequence[int], cases: Sequence[C
             "If it names patients, or lesions that must stay together, add to dataset.json:",
             setting("patientColumn", table.columns[max(likeness, key=likeness.__getitem__)]),
         )
-    sided = [column for column in unused if _holds_sides(cells[column])]
+    placed = [column for column in unused if _holds_splits(cells[column])]
     named = [column for column in unused if _names_folds(table.columns[column], cells[column])]
-    if not any(case.side for case in cases) and (sided or named):
+    if not any(case.side for case in cases) and (placed or named):
         notices += notice_about(
             names,
             NoticeCode.SPLIT_NOT_APPLIED,
             "cases are split by Fedward, because a column that seems to give a split or folds is not used",
-            f"To keep that split, {'add' if sided else 'write train, val or test in it, and add'} to dataset.json:",
-            setting("splitColumn", table.columns[(sided or named)[0]]),
+            f"To keep that split, {'add' if placed else 'write train, val or test in it, and add'} to dataset.json:",
+            setting("splitColumn", table.columns[(placed or named)[0]]),
         )
     return notices
 
@@ -108,9 +108,9 @@ def _are_numbers(values: set[str]) -> bool:
     return all(value.isdecimal() for value in values - {"-1"})
 
 
-def _holds_sides(cells: Sequence[str]) -> bool:
-    sides = [side_within(cell) for cell in cells if cell]
-    return len(set(sides) - {None}) > 1 and sum(map(bool, sides)) >= _MOSTLY * len(sides)
+def _holds_splits(cells: Sequence[str]) -> bool:
+    splits = [split_within(cell) for cell in cells if cell]
+    return len(set(splits) - {None}) > 1 and sum(map(bool, splits)) >= _MOSTLY * len(splits)
 
 
 def _names_folds(name: str, cells: Sequence[str]) -> bool:

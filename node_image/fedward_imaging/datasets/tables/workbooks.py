@@ -20,6 +20,11 @@ Sheet = list[tuple[int, list[str]]]
 class WorkbookError(Exception):
     """A workbook cannot be read. The text gives cause and remedy, and nothing of its content."""
 
+    def __init__(self, cause: str, remedy: str) -> None:
+        super().__init__(cause)
+        self.cause = cause
+        self.remedy = remedy
+
 
 def read_sheets(path: Path) -> list[Sheet]:
     """Return the visible sheets. A formula gives the value that it had when the file was saved."""
@@ -31,7 +36,7 @@ def read_sheets(path: Path) -> list[Sheet]:
         with zipfile.ZipFile(path) as archive:
             size = sum(member.file_size for member in archive.infolist())
         if size > MOST_UNPACKED_BYTES:
-            raise WorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB; save the sheet as CSV")
+            raise WorkbookError(f"unpacks to more than {MOST_UNPACKED_BYTES >> 20} MiB", "save the sheet as CSV")
         with warnings.catch_warnings(), path.open("rb") as stream:
             warnings.simplefilter("ignore")  # about styles and extensions
             workbook = openpyxl.load_workbook(stream, read_only=True, data_only=True, keep_links=False)
@@ -40,7 +45,7 @@ def read_sheets(path: Path) -> list[Sheet]:
         raise
     except Exception as error:  # a damaged file makes the library raise anything
         cause = f"is damaged, protected by a password or no workbook ({type(error).__name__})"
-        raise WorkbookError(f"{cause}; save the sheet as CSV") from error
+        raise WorkbookError(cause, "save the sheet as CSV") from error
 
 
 def _rows(sheet: Any) -> Sheet:

@@ -72,8 +72,11 @@ def check_each(
     for index, each in enumerate(found):
         if each.problem is None and each.values is not None and (doubt or each.values - known):
             stray = _listed(each.values - known)
-            detail = f"a mask holds {stray}, for which the data set has no name; {_NAME_VALUES}"
-            found[index] = Checked(each.case, each.values, doubt or RefusedError(Reason.LABEL_CONVENTION, detail))
+            cause = f"a mask holds {stray}, for which the data set has no name"
+            remedy = _NAME_VALUES
+            found[index] = Checked(
+                each.case, each.values, doubt or RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
+            )
     return _mark_copies(found)
 
 
@@ -82,7 +85,7 @@ def with_common_dimensions(found: list[Checked[T]]) -> list[Checked[T]]:
     kinds = [each.is_flat for each in found if each.is_usable]
     is_flat = 2 * sum(kinds) > len(kinds)
     odd = "a volume among 2D images" if is_flat else "a 2D image among volumes"
-    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}; move it to a data set of its own")
+    problem = RefusedError(Reason.CASE_UNREADABLE, f"a case is {odd}", "move it to a data set of its own")
     return [
         each if each.problem or each.is_flat == is_flat else Checked(each.case, each.values, problem) for each in found
     ]
@@ -119,7 +122,7 @@ def check_case(folder: Folder, case: Case, channels: Sequence[str], keep: Callab
         )
     except RefusedError as problem:
         # A new error, because the traceback of this one holds the case's voxels.
-        return Checked(case, values, RefusedError(problem.reason, problem.detail))
+        return Checked(case, values, RefusedError(problem.reason, problem.cause, problem.remedy))
 
 
 def _digest(arrays: Iterable[NDArray[Any]]) -> str:
@@ -175,7 +178,7 @@ def _doubt(folder: Folder, known: frozenset[int], found: Sequence[frozenset[int]
         detail += ", for which the data set has no name"
     if not detail and found and present <= {0}:
         detail, advice = f"all {len(found)} label maps are empty", "check that they are the right files"
-    return RefusedError(Reason.LABEL_CONVENTION, f"{detail}; {advice}") if detail else None
+    return RefusedError(Reason.LABEL_CONVENTION, detail, advice) if detail else None
 
 
 def _listed(values: Collection[int]) -> str:

@@ -87,7 +87,7 @@ class Decoder:
         if self._known is None:
             return self._one_label(shades, file, volume)
         if is_colour:
-            raise unreadable('a label map is in colour; in dataset.json, give "labels" such as {"tumour": "#ff0000"}')
+            raise unreadable("a label map is in colour", 'in dataset.json, give "labels" such as {"tumour": "#ff0000"}')
         if legend.numbers:
             return self._translated(shades, dict(legend.numbers), file, volume, "export it again with its names")
         values = self._cleaned(shades, self._known | {volume.background}, file, volume)
@@ -96,7 +96,7 @@ class Decoder:
     def _numbers(self, file: ImageFile, volume: Volume) -> NDArray[Any]:
         values = numbers_of(file, volume)
         if is_lossy(volume) and (not self._is_binary or 0 < values.max() < 128):
-            raise unreadable("JPEG changes the values of labels, and suits only black and white masks; export PNG")
+            raise unreadable("JPEG changes the values of labels, and suits only black and white masks", "export PNG")
         may_be_soft = self._is_binary and file.is_raster and not volume.legend.joins_objects
         if is_lossy(volume) or (may_be_soft and is_almost_black_and_white(values)):
             return (values >= 128) * np.uint8(255)
@@ -121,10 +121,9 @@ class Decoder:
             drawn += [max(census.counts)] if census.is_painted else [shade for shade in census.counts if shade]
             known = {0, drawn[0]}
             if foreign_shades(census, known):
-                detail = (
-                    "the mask of one label has areas of several values; save it with one value on a background of 0"
-                )
-                raise RefusedError(Reason.LABEL_CONVENTION, detail)
+                cause = "the mask of one label has areas of several values"
+                remedy = "save it with one value on a background of 0"
+                raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
             shades = self._without_strays(shades, census, known)
         return (shades > 0).view(np.uint8)
 
@@ -135,7 +134,7 @@ class Decoder:
             census = take_census(shades, is_raster=file.is_raster, is_lossy=is_lossy(volume), known=table)
             if foreign := foreign_shades(census, table.keys()):
                 shown = ", ".join(_text(shade, shades) for shade in sorted(foreign[:_NAMED_SHADES]))
-                raise RefusedError(Reason.LABEL_CONVENTION, f"a label map holds {shown}, which no label has; {remedy}")
+                raise RefusedError(Reason.LABEL_CONVENTION, f"a label map holds {shown}, which no label has", remedy)
             shades = self._without_strays(shades, census, table.keys())
         stored = sorted(table)
         return np.array([table[shade] for shade in stored], np.uint16)[np.searchsorted(stored, shades)]

@@ -85,7 +85,7 @@ def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) ->
     described = 0
     for segment in file.segments:
         if not 0 <= segment.layer < file.values.shape[3]:
-            raise unreadable("a segment lies in a layer that its file lacks; save the segmentation again")
+            raise unreadable("a segment lies in a layer that its file lacks", "save the segmentation again")
         layer = file.values[..., segment.layer]
         mask = layer != 0 if segment.value is None else layer == segment.value
         described += int(np.count_nonzero(mask))
@@ -93,10 +93,11 @@ def _read_segments(file: ImageFile, labels: Labels, undrawn: tuple[str, ...]) ->
             canvas.paint(name, mask)
             absent.discard(name)
         elif label_name(segment.name) != "background" and mask.any():
-            detail = 'a segment is named like none of the "labels" in dataset.json; rename it, or add the label'
-            raise RefusedError(Reason.LABEL_CONVENTION, detail)
+            cause = 'a segment is named like none of the "labels" in dataset.json'
+            remedy = "rename it, or add the label"
+            raise RefusedError(Reason.LABEL_CONVENTION, cause, remedy)
     if described < np.count_nonzero(file.values):
-        raise RefusedError(Reason.LABEL_CONVENTION, "a segmentation has values of no segment; save it again")
+        raise RefusedError(Reason.LABEL_CONVENTION, "a segmentation has values of no segment", "save it again")
     return canvas.finish({NoticeCode.SEGMENTS_ABSENT} if absent else set())
 
 
@@ -161,7 +162,7 @@ class _Canvas:
         if names not in self._numbers:
             number = next(self._free, None)
             if number is None:
-                raise unreadable(f'masks overlap in more than {MOST_LABELS - 1} ways; choose fewer "labels"')
+                raise unreadable(f"masks overlap in more than {MOST_LABELS - 1} ways", 'choose fewer "labels"')
             self._numbers[names] = number
             self._names[number] = names
         return self._numbers[names]

@@ -45,8 +45,9 @@ def resample_labels(labels: NDArray[Any], source: Grid, target: Grid) -> NDArray
     _overlap(source, target, "the mask")
     resampled = regrid(labels, source, target, are_labels=True)
     if distinct_values(labels) - distinct_values(resampled) - {0}:
-        detail = 'a label vanishes when the mask is resampled; give "resampleTo" the channel on which it was drawn'
-        raise RefusedError(Reason.AFFINE_MISMATCH, detail)
+        cause = "a label vanishes when the mask is resampled"
+        remedy = 'give "resampleTo" the channel on which it was drawn'
+        raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
     return resampled
 
 
@@ -54,11 +55,9 @@ def _overlap(source: Grid, target: Grid, name: str) -> NDArray[np.bool_]:
     covered = inside(source, target)
     shared = covered.mean() * _field_of_view(target)
     if shared < _LEAST_OVERLAP * min(_field_of_view(source), _field_of_view(target)):
-        detail = (
-            f"{name} lies mostly outside the grid onto which it would be resampled; "
-            "check that the files are of one examination, and register them"
-        )
-        raise RefusedError(Reason.AFFINE_MISMATCH, detail)
+        cause = f"{name} lies mostly outside the grid onto which it would be resampled"
+        remedy = "check that the files are of one examination, and register them"
+        raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
     return covered
 
 

@@ -125,8 +125,9 @@ def _aligned_labels(file: ImageFile, reference: ImageFile, case: Case, findings:
         if not (case.grid_channel and can_resample(file, reference)):
             raise
     if case.skips_slices and not case.is_blank:  # on another grid, a slice would be drawn only in part
-        detail = 'a mask with undrawn slices cannot be resampled; give "resampleTo" the channel on which it was drawn'
-        raise RefusedError(Reason.AFFINE_MISMATCH, detail)
+        cause = "a mask with undrawn slices cannot be resampled"
+        remedy = 'give "resampleTo" the channel on which it was drawn'
+        raise RefusedError(Reason.AFFINE_MISMATCH, cause, remedy)
     return resample_labels(file.values[..., 0], file.grid, reference.grid)
 
 
@@ -186,13 +187,13 @@ def _read_channels(
             path = volume.path
             file = read_file(path)
         if file.segments:
-            raise unreadable(f"{channel} is a segmentation; give the scan that it was drawn on")
+            raise unreadable(f"{channel} is a segmentation", "give the scan that it was drawn on")
         with np.errstate(over="ignore"):
             target[...] = reference.grid.to_ras(_aligned_channel(file, reference, case, (channel, first), findings))
         if file.values.dtype.kind == "f":
             _fill(target, channel, findings)
     if not image.any():
-        raise unreadable("all images of a case are empty; export them again")
+        raise unreadable("all images of a case are empty", "export them again")
     return image, reference
 
 
@@ -214,7 +215,7 @@ def _aligned_channel(
         if not can_resample(file, reference):
             raise
         if not case.grid_channel:
-            raise RefusedError(refused.reason, f"{refused.detail}. {_RESAMPLE}") from None
+            raise RefusedError(refused.reason, refused.cause, f"{refused.remedy}. {_RESAMPLE}") from None
         values = _channel(file, case.images[name], name, findings).astype(np.float32)
         _fill(values, name, findings)  # interpolation would spread NaN
         return resample_channel(values, file.grid, reference.grid, name)
@@ -224,12 +225,13 @@ def _aligned_channel(
 def _without(case: Case, missing: Sequence[str]) -> RefusedError:
     cause = f"a case has no {', '.join(missing)}"
     if case.has_short_list:
-        detail = "a case lists fewer images than there are channels; list a path for each, also for a missing file"
-        return RefusedError(Reason.MODALITY_MISSING, detail)
+        cause = "a case lists fewer images than there are channels"
+        remedy = "list a path for each, also for a missing file"
+        return RefusedError(Reason.MODALITY_MISSING, cause, remedy)
     if not case.unread_images:
-        return RefusedError(Reason.MODALITY_MISSING, f"{cause}; add or rename the file")
+        return RefusedError(Reason.MODALITY_MISSING, cause, "add or rename the file")
     remedy = "if it is the missing scan, name it like the other files, and otherwise move it out of the folder"
-    return RefusedError(Reason.MODALITY_MISSING, f"{cause}, but it has an image file that is not read; {remedy}")
+    return RefusedError(Reason.MODALITY_MISSING, f"{cause}, but it has an image file that is not read", remedy)
 
 
 def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCode]) -> NDArray[Any]:
@@ -247,7 +249,7 @@ def _channel(file: ImageFile, volume: Volume, name: str, findings: set[NoticeCod
         return np.asarray(values @ LUMA)
     if expected is not None and count > expected:
         remedy = f"save each time point as a file of its own; of channels, keep {expected}, or name each for training"
-        raise unreadable(f"{name} has {count} volumes instead of {expected}; {remedy}")
+        raise unreadable(f"{name} has {count} volumes instead of {expected}", remedy)
     if (volume.channel or 0) >= count:
         raise RefusedError(Reason.MODALITY_MISSING, f"an image has {count} channels, too few to hold {name}")
     return values[..., volume.channel or 0]
@@ -259,7 +261,7 @@ def _fill(values: NDArray[np.float32], name: str, findings: set[NoticeCode]) -> 
         return
     is_finite = np.isfinite(values)
     if not is_finite.any():
-        raise unreadable(f"all {values.size} voxels of {name} are NaN or infinite; export it again")
+        raise unreadable(f"all {values.size} voxels of {name} are NaN or infinite", "export it again")
     lowest = float(values.min(where=is_finite, initial=np.inf))
     highest = float(values.max(where=is_finite, initial=-np.inf))
     np.nan_to_num(values, copy=False, nan=lowest if is_ct(name) else 0, neginf=lowest, posinf=highest)

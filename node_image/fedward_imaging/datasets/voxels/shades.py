@@ -46,7 +46,7 @@ def is_in_colour(file: ImageFile, volume: Volume) -> bool:
 def colours_of(file: ImageFile) -> NDArray[np.uint32]:
     """Return the colour of each pixel (X, Y, Z), also of a grey picture."""
     if file.values.dtype != np.uint8 or not (file.is_colour or file.values.shape[3] == 1):
-        raise unreadable("a label map has no colours of 8 bits; save it as an ordinary PNG")
+        raise unreadable("a label map has no colours of 8 bits", "save it as an ordinary PNG")
     channels = file.values.astype(np.uint32)
     if not file.is_colour:
         return channels[..., 0] * np.uint32(GREY)
@@ -57,7 +57,7 @@ def numbers_of(file: ImageFile, volume: Volume) -> NDArray[Any]:
     """Return the values (X, Y, Z) of a mask that is not in colour, as uint8 or uint16."""
     count = file.values.shape[3]
     if count != 1 and volume.channel is None and not file.is_colour:
-        raise unreadable(f"the label map has {count} volumes instead of one; merge them, or save a mask for each")
+        raise unreadable(f"the label map has {count} volumes instead of one", "merge them, or save a mask for each")
     values: NDArray[Any] = file.values[..., volume.channel or 0]
     if values.dtype in (np.uint8, np.uint16):
         return values
@@ -111,7 +111,7 @@ def _rounded(values: NDArray[Any]) -> NDArray[Any]:
     if is_odd.any():
         odd = ", ".join(f"{value:g}" for value in np.unique(values[is_odd])[:3])
         raise unreadable(
-            f"a label map holds {odd}; labels are whole numbers from 0 to {MOST_LABELS - 1}, so resample them with "
-            "nearest neighbours"
+            f"a label map holds {odd}",
+            f"labels are whole numbers from 0 to {MOST_LABELS - 1}, so resample them with nearest neighbours",
         )
     return rounded

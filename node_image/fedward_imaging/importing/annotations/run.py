@@ -19,7 +19,7 @@ from fedward_imaging.datasets.annotation_files import Tool
 from fedward_imaging.datasets.description import DESCRIPTION
 from fedward_imaging.datasets.legend.declared import BACKGROUND, numbered
 from fedward_imaging.datasets.legend.inference import FOREGROUND
-from fedward_imaging.datasets.splits.split_names import OF_IMAGES, folder_side, side_within
+from fedward_imaging.datasets.splits.split_names import OF_IMAGES, folder_split, split_within
 from fedward_imaging.importing.annotations.coco import read_coco
 from fedward_imaging.importing.annotations.cvat import read_cvat
 from fedward_imaging.importing.annotations.export import Export, PictureIndex
@@ -149,8 +149,8 @@ class _Import:
     def _target(self, path: Path, picture: Picture) -> Path:
         """Keep the folders that may be patients or splits, and add the split that only the annotations name."""
         names = path.relative_to(self._export.root).parent.parts
-        folders = [side_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
-        side = None if folder_side(folders) else side_within(picture.subset)
+        folders = [split_within(name) or "" if OF_IMAGES.fullmatch(name) else name for name in names]
+        side = None if folder_split(folders) else split_within(picture.subset)
         return Path(side or "", *folders, path.name)
 
     def _number_labels(self, drawn: Counter[str], defined: set[str]) -> dict[str, int]:
