@@ -1,0 +1,117 @@
+"""What a hospital declares holds on every path into its data set."""
+
+import json
+from types import SimpleNamespace
+
+import pytest
+from tests.unit.imaging.datasets.sites import boxes, declare, noise, save
+from tests.unit.node.trainer.brats_folders import a_plan
+
+from fedward_cli.data.check import check_folders
+from fedward_cli.data.split import split_dataset
+from fedward_imaging.datasets.inspection import inspect
+from fedward_imaging.datasets.opening import Exclusion, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_protocol.plan import Data
+
+CASES = [f"P{patient}_{visit}" for patient in range(1, 7) for visit in "ab"]
+OPTED_OUT = {"P1_a", "P1_b"}
+SET_ASIDE = "P3_b"
+EXPECTED = {
+    "training": {"P3_a", "P5_a", "P5_b", "P6_a", "P6_b"},
+    "validation": {"P4_a", "P4_b"},
+    "test": {"P2_a"},  # the other visit of this patient is in no split
+}
+DATA = {"dataset": "site", "modalities": ["mr"], "testFraction": 0.2}
+
+
+@pytest.fixture
+def root(tmp_path):
+    """Six patients with two visits each, masks and classes."""
+    root = tmp_path / "site"
+    for name in CASES:
+        save(root / f"images/{name}.nii.gz", noise(name))
+        save(root / f"masks/{name}.nii.gz", boxes(0, 1))
+    (root / "labels.csv").write_text("case,grade\n" + "".join(f"{name},{name[-1]}\n" for name in CASES))
+    (root / "opt-out.txt").write_text("P1\n")
+    declare(root, channel_names=["mr"], labels={"liver": 1}, patientPattern="^(P[0-9]+)")
+    declare(root, validation=["P4_a", "P4_b"], test=["P2_a"], setAside=[SET_ASIDE])
+    return root
+
+
+def by_split(pairs):
+    splits = {}
+    for name, split in pairs:
+        splits.setdefault(split, set()).add(name)
+    return splits
+
+
+def declarations(root):
+    declared = open_dataset(root, Selection.for_check()).declared()
+    return by_split((each.case.name, each.split) for each in declared if each.split and not each.exclusion)
+
+
+def data_check(root):
+    found = check_folders([root], Data.model_validate(DATA)).surveys[root]
+    return by_split((case.name, split) for case, split in found.sides)
+
+
+def data_split(root):
+    (part,) = split_dataset(root, root.parent / "sites", sites=1).parts.values()
+    listed = json.loads((part.folder / "split.json").read_text())
+    copied = {path.name.removesuffix(".nii.gz") for path in part.folder.rglob("*.nii.gz")}
+    return {"training": copied - set(listed["validation"]), "validation": set(listed["validation"])}
+
+
+def segmentation(root):
+    from fedward_imaging.segmentation.cases import load_cases
+
+    cases = load_cases([root], a_plan(data=DATA | {"regions": {"liver": ["liver"]}}), 1)
+    return by_split((each.case.name, each.split) for each in cases.listed)
+
+
+def classification(root):
+    from fedward_imaging.classification.cases import load_pictures
+
+    plan = a_plan(
+        model={"task": "classification", "network": {"name": "DINOv2", "args": {"depth": 1, "trained_blocks": 1}}},
+        data=DATA | {"targets": [{"name": "grade", "classes": ["a", "b"]}]},
+        training={"patch": [14, 14, 4]},
+    )
+    cases = load_pictures(SimpleNamespace(folders=[root], state=root.parent, site="north"), plan, 1)
+    return {split: {each.case.name for each in getattr(cases, split)} for split in EXPECTED}
+
+
+WITHOUT_TEST = ("training", "validation")
+PATHS = {
+    declarations: tuple(EXPECTED),
+    data_check: tuple(EXPECTED),
+    data_split: WITHOUT_TEST,
+    segmentation: tuple(EXPECTED),
+    classification: tuple(EXPECTED),
+}
+"""Each path returns the names of its cases by split, and is listed with the splits that it has."""
+
+
+@pytest.mark.torch
+@pytest.mark.parametrize("path", PATHS)
+def test_every_path_has_the_declared_cases_in_the_declared_splits(root, path):
+    assert path(root) == {split: EXPECTED[split] for split in PATHS[path]}
+
+
+def test_the_inspection_counts_what_the_check_counts_and_reads_no_excluded_case(root):
+    for name in (*OPTED_OUT, SET_ASIDE):
+        (root / f"images/{name}.nii.gz").write_bytes(b"damaged")
+
+    found = inspect(root)
+
+    assert (found.cases, found.complete, found.problems) == (9, 9, {})
+    assert found == check_folders([root], Data(dataset="site")).surveys[root].inspection
+
+
+def test_each_excluded_case_has_its_reason(root):
+    declared = open_dataset(root, Selection.for_check()).declared()
+
+    reasons = {each.case.name: each.exclusion for each in declared if each.exclusion}
+
+    assert reasons == dict.fromkeys(OPTED_OUT, Exclusion.OPTED_OUT) | {SET_ASIDE: Exclusion.SET_ASIDE}
