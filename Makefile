@@ -21,7 +21,7 @@ marked = $$(grep -rl --include='test_*.py' 'mark\.$(1)' tests | LC_ALL=C sort)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help setup demo check test static lint types imports unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
+.PHONY: help setup demo check test static lint types imports unit process unit-and-process cluster extended extended-all kueue installs gpu kube kube-up kube-down nodes e2e e2e-all upgrade tutorial reference cluster-demo cluster-demo-down docs pictures bench soak wire crds metrics attacks charts dashboards monitor-demo images bundle release lock clean
 
 help:           ## what can be made
 	@sed -n 's/^\([-a-z0-9 ]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -51,10 +51,10 @@ $(DEMO_READY): pyproject.toml $(REQUIREMENTS)/bootstrap.txt $(DEMO_LOCKS)
 	@$(INSTALL) --no-deps --no-build-isolation --editable .
 	@touch $@
 
-demo: $(DEMO_READY) ## four synthetic hospitals train one model on this machine, which then segments held-out scans
-	@$(BIN)/fedward phantom data/phantom
-	@$(BIN)/fedward run examples/brain-tumour.yaml --out out/brain-tumour
-	@$(BIN)/fedward predict out/brain-tumour data/phantom/*/BraTS-GLI-0?501-000 --out out/brain-tumour-labels --overwrite
+demo: $(DEMO_READY) ## four simulated hospitals train one model on synthetic MRI, and compare it with training alone
+	@$(BIN)/fedward phantom --realistic data/synthetic-mri
+	@$(BIN)/fedward run examples/demo.yaml --out out/synthetic-mri \
+	  $(foreach site,north south east west,--site $(site)=data/synthetic-mri/$(site))
 
 check: lint imports ## a first answer: style, imports, and the unit tests of protocol, operator and aggregator
 	@OMP_NUM_THREADS=1 $(BIN)/pytest -q -n 2 -m 'not torch and not process and not extended' $(QUICK)
@@ -121,6 +121,14 @@ cluster-demo-down: setup ## end it
 
 docs: setup     ## build the documentation into out/site
 	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build --strict --site-dir out/site
+
+pictures: setup demo ## draw the pictures of the README and the first tutorial again; takes Chromium
+	@rm -rf out/pictures
+	@$(BIN)/python examples/made_up_lesions.py out/pictures/data
+	@$(BIN)/fedward run --site north=out/pictures/data/north --site south=out/pictures/data/south \
+	  --effort quick --rounds 6 --test-fraction 0.2 --out out/pictures/lesions
+	@$(BIN)/fedward predict out/synthetic-mri data/synthetic-mri/new --out out/synthetic-mri-labels --overwrite
+	@$(BIN)/python -m bench.manual_pictures
 
 bench: setup    ## measure the ratios of docs/reference/benchmarks.md on this machine
 	@$(BIN)/python -m bench

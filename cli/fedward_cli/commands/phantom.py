@@ -51,12 +51,11 @@ def phantom(
 
 
 def _write_heads(out: Path, sites: int, seed: int) -> None:
-    from fedward_cli.data.phantom_heads import HOSPITALS, write_hospitals
+    from fedward_cli.data.phantom_heads import HOSPITALS, NEW, write_hospitals
 
     chosen = HOSPITALS[:sites]
     _show_progress(write_hospitals(out, chosen, seed), sum(each.patients for each in chosen))
-    typer.echo(f"Synthetic MRI of brain tumours is in {out}.")
-    typer.echo(f"Patients to train on: {', '.join(f'{each.name} {each.training}' for each in chosen)}")
+    typer.echo(f"synthetic MRI of brain tumours: {out}, with scans to predict in {out / NEW}")
 
 
 def _show_progress(patients: Iterable[str], total: int) -> None:

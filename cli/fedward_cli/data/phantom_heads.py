@@ -75,10 +75,10 @@ class Hospital:
 
 
 HOSPITALS = (
-    Hospital("north", 20, 3, 6, blur=0.0, noise=0.02),
-    Hospital("south", 12, 3, 6, blur=0.5, noise=0.03),
-    Hospital("east", 8, 3, 6, blur=0.0, noise=0.04),
-    Hospital("west", 3, 3, 10, blur=0.6, noise=0.03),
+    Hospital("north", 16, 3, 6, blur=0.0, noise=0.02),
+    Hospital("south", 10, 3, 6, blur=0.5, noise=0.03),
+    Hospital("east", 6, 3, 6, blur=0.0, noise=0.04),
+    Hospital("west", 3, 3, 16, blur=0.6, noise=0.03),
 )
 """The smallest has the most test patients, so that its gain from joining can be measured."""
 
