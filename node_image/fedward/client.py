@@ -47,8 +47,11 @@ def connect(model: Model, *, training_cases: int = 0, validation_cases: int = 0,
         sys.exit(0)
     if current.socket is None:
         first, _ = _first_model(model, current)
-        return _Alone(current, first, training_cases, validation_cases, skipped_cases)
-    return Federation(current, training_cases, validation_cases, skipped_cases)
+        federation: Federation = _Alone(current, first, training_cases, validation_cases, skipped_cases)
+    else:
+        federation = Federation(current, training_cases, validation_cases, skipped_cases)
+    federation._model = model
+    return federation
 
 
 def _first_model(model: Model, current: Job) -> tuple[Arrays, list[str]]:
@@ -66,8 +69,8 @@ class Federation:
     Attributes:
         site: this site's name.
         data: the folder of this site's data set, read-only.
-        training_cases: shown at the hub; 0 if unknown. Without secure aggregation, the hub refuses a larger number of
-            samples. It receives this and the next three when the iteration begins, which also marks the site as ready.
+        training_cases: shown at the hub; 0 if unknown. Without secure aggregation, `submit` refuses a larger number of
+            samples. The hub receives this and the next three when the iteration begins, which marks the site as ready.
         validation_cases: weight of this site's metrics; with 0 each site counts the same.
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
@@ -84,6 +87,8 @@ class Federation:
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
         self._job = current
+        self._model: Model = {}
+        self._announced_cases = 0
         self._is_main = os.environ.get("RANK", "0") == "0"
         self._socket = socket.socket(socket.AF_UNIX)
         self._is_connected = False
@@ -124,6 +129,7 @@ class Federation:
             )
             raise RefusedError(Reason.TRAINING_FAILED, detail)
         if not self._is_connected:
+            self._announced_cases = self.training_cases
             self._connect()
         while (message := self._receive()) is not None and "finish" not in message:
             if "task" in message:
@@ -169,9 +175,11 @@ class _Alone(Federation):
     def __init__(self, current: Job, first: Arrays, *cases: int) -> None:
         super().__init__(current, *cases)
         self._socket.close()
-        self._is_connected = True
         self._agent = Standalone(current, first)
         self._tasks = self._agent.tasks()
+
+    def _connect(self) -> None:
+        self._is_connected = True
 
     def _send(self, **message: Any) -> None:
         self._agent.receive(json.dumps(message))

@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from fedward.job_file import Job
-from fedward.models import Arrays, Model, arrays_of, check_shapes, load_into, tied_names, unwrapped
+from fedward.models import Arrays, Model, arrays_of, check_shapes, load_into, named_like, tied_names, unwrapped
 from fedward_protocol.encodings.updates import Difference, write_update
 from fedward_protocol.files import FileDigest, refusing_when_full
 from fedward_protocol.plan import Encoding
@@ -21,6 +21,12 @@ from fedward_protocol.tensors import TensorFile, Values, read_tensors, write_ten
 UNCHANGED = "unchanged-"
 """With a round's number, the name of an empty file in the state folder; `fedward run` reports these rounds."""
 UNCHANGED_REMEDY = "train whenever task.trains is true, after task.load(), and submit that same model"
+NOT_LOADED = "not-loaded"
+"""The name of an empty file in the state folder of a program that has answered a task without its weights."""
+NOT_LOADED_WARNING = (
+    "the program answered a task without task.load(), so it used weights of its own, and those scores were left out; "
+    "call task.load(model) first in every task"
+)
 
 
 class DivergedError(RefusedError):
@@ -47,6 +53,7 @@ class Exchange:
         self._update_format: Mapping[str, Any] | None = fields.get("update_format")
         self._contributed_round: int = fields.get("contributed_round", 0)
         self._best_round: int = fields.get("best_round", 0)
+        self._is_loaded = False
         self._anchor: dict[str, Any] = {}
         self.round: int = fields["round"]
         self.trains: bool = fields["trains"]
@@ -58,16 +65,37 @@ class Exchange:
         if any(map(self._stays_local, weights)):
             weights |= self._read_local()
         load_into(model, weights)
+        self._is_loaded = True
+
+    def check_loaded(self, model: Model) -> bool:
+        """Return whether the program has loaded the received weights, or has them anyway. Warn if it has not."""
+        if self._is_loaded or self._has_received_weights(model):
+            return True
+        warnings.warn(NOT_LOADED_WARNING, stacklevel=3)
+        (self._job.state / NOT_LOADED).touch()
+        return False
+
+    def _has_received_weights(self, model: Model) -> bool:
+        own = arrays_of(model)
+        received = TensorFile(self._model).tensors() if own else {}
+        own = named_like(own, received)
+        check_shapes(own, received)
+        # The only site of a job gets its own weights back, but for rounding.
+        return all(self._stays_local(name) or np.allclose(own[name], received[name]) for name in own)
 
     def squared_distance(self, model: Any) -> Any:
         """Return ‖w - w_global‖² over the shared parameters."""
         import torch
 
-        parameters = {name: each for name, each in unwrapped(model).named_parameters() if not self._stays_local(name)}
+        parameters = dict(unwrapped(model).named_parameters())
         if not self._anchor:
             received = read_tensors(self._model)
-            self._anchor = {name: torch.from_numpy(received[name]).to(each.device) for name, each in parameters.items()}
-        distances = [(each - self._anchor[name]).square().sum() for name, each in parameters.items()]
+            self._anchor = {
+                own: torch.from_numpy(received[name]).to(parameters[own].device)
+                for name, own in named_like({name: name for name in parameters}, received).items()
+                if not self._stays_local(name)
+            }
+        distances = [(parameters[name] - anchor).square().sum() for name, anchor in self._anchor.items()]
         return torch.stack(distances).sum()
 
     def write(self, model: Model) -> FileDigest:
@@ -75,11 +103,11 @@ class Exchange:
 
         Tensors named by `model.local` stay here; in the file they are unchanged.
         """
-        trained = arrays_of(model)
         before = TensorFile(self._model)
         received = before.tensors()
+        trained = named_like(arrays_of(model), received)
         check_shapes(trained, received)
-        for name, loaded in tied_names(model).items():
+        for name, loaded in tied_names(model, received).items():
             # Noise makes the copies differ. In an update, that difference would use up the norm that filters allow.
             if not self._stays_local(name) and not np.array_equal(received[name], received[loaded]):
                 trained[name] = received[name] + (trained[loaded] - received[loaded])

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,12 +17,26 @@ Model: TypeAlias = Any
 
 Arrays: TypeAlias = dict[str, NDArray[np.float32]]
 
+T = TypeVar("T")
+
 
 def unwrapped(model: Any) -> Any:
     """Return the module inside DistributedDataParallel or torch.compile."""
     while type(model).__name__ in ("DistributedDataParallel", "DataParallel", "OptimizedModule"):
         model = model._orig_mod if hasattr(model, "_orig_mod") else model.module
     return model
+
+
+def plain_name(name: str) -> str:
+    """Return a tensor's name without what torch.compile inserts for a compiled part."""
+    return name.replace("_orig_mod.", "")
+
+
+def named_like(own: Mapping[str, T], names: Iterable[str]) -> dict[str, T]:
+    """Return a model's tensors under the federation's names, which differ if other parts were compiled then."""
+    spellings = {plain_name(name): name for name in names}
+    renamed = {spellings.get(plain_name(name), name): each for name, each in own.items()}
+    return renamed if len(renamed) == len(own) else dict(own)
 
 
 def _tensors(model: Model) -> dict[str, Any]:
@@ -45,10 +59,10 @@ def arrays_of(model: Model) -> Arrays:
     }
 
 
-def tied_names(model: Model) -> dict[str, str]:
+def tied_names(model: Model, names: Iterable[str] = ()) -> dict[str, str]:
     """Map each further name of a tensor to its last name, whose values it has after loading."""
     memories: dict[str, object] = {}
-    for name, each in _tensors(model).items():
+    for name, each in named_like(_tensors(model), names).items():
         if not hasattr(each, "data_ptr"):
             memories[name] = id(each)
             continue
@@ -90,7 +104,7 @@ def check_first(model: Arrays, local: Sequence[str], trainable: Sequence[str] = 
 
 
 def load_into(model: Model, weights: Mapping[str, NDArray[np.float32]]) -> None:
-    own = _tensors(model)
+    own = named_like(_tensors(model), weights)
     check_shapes(own, weights)
     for name, tensor in own.items():
         if isinstance(tensor, np.ndarray):

@@ -15,7 +15,7 @@ from fedward.job_file import Job
 from fedward.models import Model
 from fedward.scores import Scores
 from fedward.splits import is_external
-from fedward_protocol.plan import MOST_METRICS, metric_name
+from fedward_protocol.plan import MOST_METRICS, Plan, metric_name
 from fedward_protocol.reasons import Reason, RefusedError
 
 Metric: TypeAlias = float | tuple[float, int]
@@ -29,6 +29,8 @@ class _Connection(Protocol):
     test_cases: int | None
     _job: Job
     _is_main: bool
+    _model: Model
+    _announced_cases: int
     _metric_names: dict[str, str]
     _used_patients: set[str]
     _test_patients: set[str]
@@ -159,6 +161,8 @@ class Task:
     ) -> None:
         """Return the trained model, and the metrics of the model that was received.
 
+        If the program has not called `load`, the metrics are those of another model, and are left out with a warning.
+
         Args:
             model: the trained model; not read where the task does not train.
             samples: number of training cases behind it: its weight in the average, up to `training.weightCap`.
@@ -169,8 +173,9 @@ class Task:
             delta: likewise.
 
         Raises:
-            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1,
-                `evaluation.metric` is not among the metrics, or the task was submitted before.
+            RefusedError: the model's tensors are not the federation's or not finite, `samples` is below 1 or above
+                `federation.training_cases`, `evaluation.metric` is not among the metrics, or the task was submitted
+                before.
         """
         if self._is_answered:
             detail = f"the program called task.submit() twice in round {self.round}; call it once, with all results"
@@ -178,13 +183,15 @@ class Task:
         if self.stopped or not self._federation._is_main:
             return
         metrics = self._of_the_right_split(metrics or {})
+        used = model if self.trains else self._federation._model
+        if (self.trains or metrics) and not self._exchange.check_loaded(used):
+            metrics = {}
         means = self._means(metrics)
         if isinstance(metrics, Scores) and self._scores_file:
             Path(self._scores_file).write_text(metrics.single.to_json())
         output = None
         if self.trains:
-            if samples < 1:
-                raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
+            self._check_samples(samples)
             written = self._exchange.write(model)
             output = {"digest": written.digest.hex(), "nbytes": written.nbytes}
         self._enter(self._stage)
@@ -214,6 +221,18 @@ class Task:
         if not weight:
             return 0.0
         return weight / 2 * self._exchange.squared_distance(model)
+
+    def _check_samples(self, samples: int) -> None:
+        """Refuse a number that the hub would refuse."""
+        if samples < 1:
+            raise RefusedError(Reason.TRAINING_FAILED, f"task.submit() got samples={samples}; it takes 1 or more")
+        is_too_many = int(samples) > self._federation._announced_cases > 0
+        if is_too_many and not Plan.model_validate(self._job.plan).aggregation.is_secure:
+            detail = (
+                "task.submit() got more samples than federation.training_cases; pass the number of training cases, "
+                "not that of steps or slices"
+            )
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
 
     def _end(self) -> None:
         """Check, when the program asks for the next task, that this one was answered."""
@@ -247,11 +266,18 @@ class Task:
         cases = self._federation.validation_cases
         if self.tests and self._federation.test_cases is not None:
             cases = self._federation.test_cases
+        most = max(cases, len(metrics.single.cases)) if isinstance(metrics, Scores) else cases
         for name, value in metrics.items():
             count = cases or 1
             total, count = value if isinstance(value, tuple) else (float(value) * count, count)
             if isinstance(metrics, Scores) and not count:
                 continue
+            if count < 0 or (count < 1 and total and math.isfinite(total)):
+                detail = f"the metric {name} has a sum but no cases; pass (sum over cases, number of cases), or a mean"
+                raise RefusedError(Reason.TRAINING_FAILED, detail)
+            if count > most > 0:
+                warnings.warn(f"the metric {name} counts more cases than the site has; its mean is kept", stacklevel=3)
+                total, count = total / count * most, most
             if math.isfinite(total):
                 means[metric_name(name)] = (float(total), int(count))
             else:

@@ -6,7 +6,14 @@ import toy_program
 
 import fedward
 
-FAULTS = {2: "more samples than there are", 3: "no answer"}
+FAULTS = {2: "no samples", 3: "no answer"}
+
+
+class SentAsZero(int):
+    """A number that passes the checks of `submit`, so that the hub has to refuse it."""
+
+    def __int__(self) -> int:
+        return 0
 
 
 def work(model: toy_program.Model, site: str, task: fedward.Task) -> int:
@@ -18,8 +25,8 @@ def work(model: toy_program.Model, site: str, task: fedward.Task) -> int:
         time.sleep(0.01)
     samples = toy_program.work(model, site, task)
     match FAULTS.get(task.round) if site == "north" else None:
-        case "more samples than there are":
-            return 10 * samples
+        case "no samples":
+            return SentAsZero(samples)
         case "no answer":
             while not task.stopped:
                 time.sleep(0.01)

@@ -37,6 +37,7 @@ federation = fedward.connect({"w": np.zeros(3, "f4")}, training_cases=1)
 for task in federation:
     if federation.site == "north":
         raise KeyError("patient 17")
+    task.load({"w": np.zeros(3, "f4")})
     task.submit({"w": np.ones(3, "f4")}, samples=1)
 """
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from importlib import resources
 from typing import Any
@@ -39,6 +40,8 @@ _ORIENT_2D = (
     {"_target_": "Lambdad", "keys": "image", "func": _SLICE_AXIS_LAST},
 )
 
+_OF_NETWORK_DEF = 'network = config.get_parsed_content("network_def")'
+_OF_THE_TRAINER = "from bundle_parts import build_network\n\n    network = build_network(config)"
 _LOADER = '''"""Loads the trained network; needs MONAI and safetensors.
 
 As a program, `python load.py`, it prints the network and writes models/model.pt, which MONAI's tools read.
@@ -59,7 +62,7 @@ def load_network():
     config = ConfigParser()
     config.read_config(FOLDER / "configs" / "{config}")
     config["bundle_root"] = str(FOLDER)
-    network = config.get_parsed_content("network_def")
+    {build}
     weights = load_file(FOLDER / "models" / "model.safetensors")
     for name in {others}:  # they belong to no layer
         weights.pop(name, None)
@@ -86,7 +89,11 @@ def bundle_files(plan: Plan, label_values: Sequence[LabelValue] | None = None) -
     if plan.model.bundle is not None:
         files = plan.model.bundle.files
         train = next((name for name in files if name.startswith("train.")), "train.json")
-        return {str(path_in_bundle(name)): text for name, text in files.items()} | {"load.py": _loader(train)}
+        own = {str(path_in_bundle(name)): text for name, text in files.items()}
+        if re.search(r"""(?<!\w)network_def["']?\s*:""", files.get(train, "")):
+            return own | {"load.py": _loader(train)}
+        parts = (resources.files("fedward_imaging.training") / "bundle_parts.py").read_text(encoding="utf-8")
+        return own | {"load.py": _loader(train, _OF_THE_TRAINER), "bundle_parts.py": parts}
     network = plan.model.network or Network()
     values = plan.data.label_values or label_values
     return {
@@ -114,8 +121,8 @@ def _sources(plan: Plan, network: Network) -> dict[str, str]:
     return sources
 
 
-def _loader(config: str) -> str:
-    return _LOADER.replace("{config}", config).replace("{others}", _BESIDE_THE_NETWORK)
+def _loader(config: str, build: str = _OF_NETWORK_DEF) -> str:
+    return _LOADER.replace("{config}", config).replace("{build}", build).replace("{others}", _BESIDE_THE_NETWORK)
 
 
 def _inference(plan: Plan, network: Network, label_values: Sequence[LabelValue] | None) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from fedward_cli.report.wording import sentence
 from fedward_protocol.wire import federation_pb2 as pb
 
 REASON = "ModelUnchanged"
+_NOT_LOADED = "ModelNotLoaded"
 _SHOWN_ROUNDS = 5
 
 
@@ -34,14 +35,17 @@ def of_delivery(status: pb.JobStatus, metric: str, *, is_exact_head: bool = Fals
 
 
 def of_sites(folder: Folder, sites: Iterable[str], closed: Mapping[int, pb.RoundClosed]) -> Iterator[Problem]:
-    """Yield a warning for each local site that returned what it received, where the aggregate does not show that."""
-    from fedward.exchange import UNCHANGED, UNCHANGED_REMEDY  # not in the tracker's image
+    """Yield a warning for each local site that never loaded the model, or that alone returned what it received."""
+    # The tracker's image lacks this module.
+    from fedward.exchange import NOT_LOADED, NOT_LOADED_WARNING, UNCHANGED, UNCHANGED_REMEDY
 
     changed = sorted(number for number, each in closed.items() if not each.is_unchanged)
     for site in sites:
         state = folder.program(site)
         if rounds := [number for number in changed if (state / f"{UNCHANGED}{number}").exists()]:
             yield _problem(rounds, UNCHANGED_REMEDY, site)
+        if (state / NOT_LOADED).exists():
+            yield Problem(reason=_NOT_LOADED, detail=NOT_LOADED_WARNING, site=site)
 
 
 def _problem(rounds: Sequence[int], remedy: str, site: str | None) -> Problem:

@@ -104,6 +104,7 @@ class Cohorts:
         self._writing = asyncio.Lock()
         self._departures = Departures(state)
         self._sizes: dict[str, dict[Part, PartSize]] = {}
+        self._announced: dict[str, int] = {}
 
     async def read(self, token: JobToken, initial: str) -> Cohort:
         """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues."""
@@ -145,6 +146,24 @@ class Cohorts:
     def patients(self, token: JobToken, part: Part) -> int:
         """Return the number of a job's patients in a part; 0 if the job has no cohort."""
         return self._size(token, part).patients
+
+    def announce(self, token: JobToken, validation_cases: int) -> None:
+        """Remember the number of validation cases in a trainer's hello."""
+        self._announced[token.job.uid] = validation_cases
+
+    def cap_counts(self, received: Report, token: JobToken) -> None:
+        """Let no mean of a validation count more cases than the site has. The means keep their values.
+
+        A count of labels or voxels would otherwise pass `minCases`. A program may cut a case of the cohort into
+        slices, so the number that it has announced is accepted too. Scores of single cases count their own patients.
+        """
+        most = max(self._size(token, "validation").cases, self._announced.get(token.job.uid, 0))
+        if not most or received.summaries.moments:
+            return
+        for mean in received.metrics.values():
+            if mean.count > most:
+                mean.sum *= most / mean.count
+                mean.count = most
 
     def hide_departures(self, received: Report, leaving: Report, token: JobToken, part: Part) -> None:
         """Withhold the exact scores in `leaving` if the job has released those of other patients of this part."""

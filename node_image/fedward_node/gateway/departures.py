@@ -30,18 +30,20 @@ class PartSize:
         has_departures: whether any has left.
         missing: cases of all parts that are deleted, unusable or held back.
         is_cohort_whole: whether no patient of any part has left or is missing.
+        cases: the cases of the patients who have not left.
     """
 
     patients: int
     has_departures: bool
     missing: int
     is_cohort_whole: bool = True
+    cases: int = 0
 
     @classmethod
     def of(cls, cohort: Cohort, part: Part) -> PartSize:
         has_departures = any(member.has_left and member.part == part for member in cohort.members)
         is_whole = not cohort.changes.missing and not any(member.has_left for member in cohort.members)
-        return cls(cohort.patients(part), has_departures, cohort.changes.missing, is_whole)
+        return cls(cohort.patients(part), has_departures, cohort.changes.missing, is_whole, cohort.cases(part))
 
 
 class Departures:

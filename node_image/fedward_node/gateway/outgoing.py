@@ -92,6 +92,8 @@ class Outgoing:
     async def hello(self, received: pb.Hello) -> pb.Hello:
         """Return the session's first message."""
         hello = egress.hello(received, self._token.min_cases)
+        if self._cohorts is not None:
+            self._cohorts.announce(self._token, received.validation_cases)
         if self._allowance.is_masked or is_small_group(self._patients("training"), self._token.min_cases):
             hello.training_cases = 0
         if self._allowance.noise or is_small_group(self._patients("validation"), self._token.min_cases):
@@ -135,6 +137,8 @@ class Outgoing:
 
     async def _evaluation(self, received: pb.Evaluation) -> pb.SiteMessage | None:
         cases = take_cases(received, self._allowance)
+        if self._cohorts is not None and not received.test:
+            self._cohorts.cap_counts(received, self._token)
         evaluation = egress.evaluation(received, self._token.min_cases, self._plan.evaluation.most_metrics)
         part: Part = "test" if evaluation.test else "validation"
         patients = self._patients(part)

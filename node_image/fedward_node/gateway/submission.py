@@ -146,6 +146,8 @@ class Submissions:
         check_sender(token, part.header.job, part.header.site)
         allowance = Allowance.of_token(token, plan)
         cases = take_cases(part.header.report, allowance)
+        if self._cohorts is not None:
+            self._cohorts.cap_counts(part.header.report, token)
         header = egress.header(part.header, token.min_cases, plan.evaluation.most_metrics)
         validated = self._cohorts.patients(token, "validation") if self._cohorts else 0
         evaluations.release(part.header.report, header.report, token, plan, validated)

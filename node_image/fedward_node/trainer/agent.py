@@ -25,6 +25,7 @@ from fedward_node.trainer.handover import Handover
 from fedward_node.trainer.program import Cases, ProgramProcess, Progress, Result, Task, UpdateFormat
 from fedward_node.trainer.session import (
     BACKOFF,
+    FAULTS,
     Decision,
     GatewayClient,
     Instruction,
@@ -50,6 +51,8 @@ from fedward_protocol.wire import federation_pb2 as pb
 
 REPORT_FAILURE_S = 60.0
 """How long a site that cannot take part tries to report this: longer than a hub takes to restart."""
+_CLOSING_S = 60.0
+"""How long a hub may take after a round's deadline and grace period to send its next instruction."""
 _SLOWER_FOR_TASKS = 30
 """Repeating a task starts the program again, so the longest pause is this many times that between calls."""
 
@@ -127,6 +130,7 @@ class Agent:
         self._throughput = Throughput()
         self._gpu = GpuUsage()
         self._has_warned_of_waits = False
+        self._most_samples = 0
         self._session: Session
 
     async def run(self) -> None:
@@ -143,6 +147,7 @@ class Agent:
             await _cancel(connection)
             raise
         _log.info("the training program is ready", extra=asdict(cases))
+        self._most_samples = 0 if self._plan.aggregation.is_secure else cases.training
         self._session = self._open_session(cases)
         connection, work = asyncio.create_task(self._session.run()), asyncio.create_task(self._follow_instructions())
         measuring = asyncio.create_task(self._gpu.run())
@@ -253,9 +258,18 @@ class Agent:
                     raise
                 if decision is Decision.SKIP_ROUND:
                     _log.warning("this round's work is lost: %s", refused, extra={"reason": refused.reason.value})
+                    if refused.reason in FAULTS:
+                        await self._wait_for_other_sites()
+                        raise
                     return
                 _log.warning("this round's work is repeated: %s", refused, extra={"reason": refused.reason.value})
             await asyncio.sleep(backoff.after(failures))
+
+    async def _wait_for_other_sites(self) -> None:
+        """Wait as long as the round may close without this site. The hub's next instruction cancels the wait."""
+        rounds = self._plan.rounds
+        if rounds.quorum < len(self._plan.training_sites):
+            await asyncio.sleep(rounds.deadline_s + rounds.grace_s + _CLOSING_S)
 
     async def _carry_out(self, instruction: Instruction) -> None:
         match instruction:
@@ -307,7 +321,8 @@ class Agent:
             digest=digest.digest,
             nbytes=digest.nbytes,
             model_digest=instruction.model.digest,
-            samples=result.samples,
+            # A restarted program has more cases than were announced if a missing patient has come back.
+            samples=min(result.samples, self._most_samples or result.samples),
             epsilon=result.epsilon,
             delta=result.delta,
             report=pb.UpdateReport(

@@ -247,13 +247,8 @@ _RETRY = frozenset(
         Reason.WRONG_OFFSET,
     }
 )
-_SKIP_ROUND = frozenset(
+FAULTS = frozenset(
     {
-        Reason.WRONG_ROUND,
-        Reason.ROUND_CLOSED,
-        Reason.ALREADY_SUBMITTED,
-        Reason.WRONG_MODEL,
-        Reason.MODEL_UNKNOWN,
         Reason.WRONG_SHAPE,
         Reason.NOT_FINITE,
         Reason.TOO_LARGE,
@@ -263,6 +258,14 @@ _SKIP_ROUND = frozenset(
         Reason.FILTER_FAILED,
     }
 )
+"""The refusals after which the hub still waits for the site's result."""
+_SKIP_ROUND = FAULTS | {
+    Reason.WRONG_ROUND,
+    Reason.ROUND_CLOSED,
+    Reason.ALREADY_SUBMITTED,
+    Reason.WRONG_MODEL,
+    Reason.MODEL_UNKNOWN,
+}
 
 
 def decide(reason: Reason, *, is_token_renewed: bool = False) -> Decision:
@@ -341,6 +344,7 @@ class Session:
             RefusedError: the hub or the gateway refuses this site for good.
         """
         failures, throttle = 0, LogThrottle()
+        bad_scores: RefusedError | None = None
         while not self._has_left:
             self._is_connected = False
             token = self._gateway.read_token()
@@ -355,6 +359,9 @@ class Session:
                 is_token_renewed = self._gateway.read_token() != token
                 if decide(refused.reason, is_token_renewed=is_token_renewed) is Decision.LEAVE_JOB:
                     raise refused from error
+                if refused.reason is Reason.BAD_METRICS:  # the hub would request the same scores again
+                    bad_scores = refused
+                    self.leave(refused)
                 if throttle.should_log(str(refused)):
                     _log.warning("disconnected: %s", refused, extra={"tries": throttle.times})
             if self._is_connected:
@@ -363,6 +370,8 @@ class Session:
             if not self._has_left:
                 failures += 1
                 await asyncio.sleep(self._backoff.after(failures))
+        if bad_scores is not None:
+            raise bad_scores
 
     async def _attend(self, call: AttendCall) -> None:
         """Exchange messages until the stream ends."""

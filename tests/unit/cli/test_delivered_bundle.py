@@ -137,13 +137,13 @@ def test_plan_and_model_card_have_that_caveat_too(tmp_path):
 
 
 def test_a_researchers_bundle_is_delivered_with_a_loader(plan):
-    files = {"train.yaml": "a: 1", "losses.py": "x = 1", "networks.unet.py": "y = 2"}
+    files = {"train.yaml": "network_def: 1", "losses.py": "x = 1", "networks.unet.py": "y = 2"}
 
     delivered = bundle_files(plan.model_copy(update={"model": Model(bundle=Bundle(files=files))}))
 
     assert '"train.yaml"' in delivered.pop("load.py")
     assert delivered == {
-        "configs/train.yaml": "a: 1",
+        "configs/train.yaml": "network_def: 1",
         "scripts/losses.py": "x = 1",
         "scripts/networks/unet.py": "y = 2",
     }

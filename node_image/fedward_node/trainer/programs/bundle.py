@@ -26,10 +26,8 @@ import monai
 import numpy as np
 import torch
 from ignite.engine import Engine, Events
-from monai.bundle.config_item import ConfigComponent
 from monai.bundle.config_parser import ConfigParser
 from monai.data.utils import set_rnd
-from monai.engines.evaluator import Evaluator
 from monai.handlers.lr_schedule_handler import LrScheduleHandler
 from monai.utils.misc import set_determinism
 from torch.optim import Optimizer
@@ -37,6 +35,7 @@ from torch.optim.lr_scheduler import LRScheduler, ReduceLROnPlateau
 
 import fedward
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
+from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
 from fedward_protocol.bundle import is_case_list, path_in_bundle
 from fedward_protocol.plan import metric_name, seed_of
@@ -120,22 +119,15 @@ class Bundle:
         try:
             self.config.read_config([self._configs[name] for name in names])
             self.config.parse()
-            kinds = [(name, locate(str(item.resolve_module_name()))) for name, item in self._components()]
+            self._trainer, self._evaluator = engine_keys(self.config)
         except Exception as error:
             raise self._explained(error) from error
-        engines = [(name, kind) for name, kind in kinds if isinstance(kind, type) and issubclass(kind, Engine)]
-        self._trainer = next((name for name, kind in engines if not issubclass(kind, Evaluator)), "")
-        self._evaluator = next((name for name, kind in engines if issubclass(kind, Evaluator)), "")
         if not self._evaluator and "evaluate" in self._configs and "evaluate" not in names:
             self._read("train", "evaluate")
         if not self._trainer:
             raise self._refused("configs/train describes no trainer, that is, no Ignite engine")
         if "dataset_dir" not in self.config:
             raise self._refused("configs/train has no dataset_dir, the key that is set to the data set's folder")
-
-    def _components(self) -> list[tuple[str, Any]]:
-        items = self.config.ref_resolver.items.items()
-        return [(name, each) for name, each in items if isinstance(each, ConfigComponent) and not each.is_disabled()]
 
     def check(self, metric: str = "") -> None:
         """Check, without data, that all parts of the trainer and the evaluator exist and take their arguments.
@@ -152,7 +144,7 @@ class Bundle:
                 self.config.get_parsed_content(engine, instantiate=False, eval_expr=False)
         except Exception as error:
             raise self._explained(error) from error
-        for name, item in self._components():
+        for name, item in components(self.config):
             if name not in self.config.ref_resolver.resolved_content or "_mode_" in item.get_config():
                 continue
             target = item.resolve_module_name()
@@ -224,7 +216,7 @@ class Bundle:
             raise self._explained(error, has_data=True) from error
 
     def _adapt_parts(self) -> None:
-        for name, item in self._components():
+        for name, item in components(self.config):
             if str(item.get_config()["_target_"]).rpartition(".")[2] in _REPLACED_HANDLERS:
                 self.config[name]["_disabled_"] = True
             if "persistent_workers" in item.get_config():  # their random numbers depend on all earlier rounds
@@ -240,24 +232,17 @@ class Bundle:
 
     def network(self) -> torch.nn.Module:
         """Return what is trained: the network of the trainer, or all of them if it has several."""
-        for engine in filter(None, (self._trainer, self._evaluator)):
-            names = [name for name in self.config[engine] if name.endswith("network")]
-            if names:
-                break
-        else:
-            if "network_def" not in self.config:
-                raise self._refused(
-                    "neither the trainer nor the evaluator names a network, and there is no network_def"
-                )
-            engine, names = "", ["network_def"]
+        keys = network_keys(self.config, (self._trainer, self._evaluator))
+        if not keys:
+            raise self._refused("neither the trainer nor the evaluator names a network, and there is no network_def")
         try:
-            networks = {name: self.config.get_parsed_content(f"{engine}::{name}".lstrip(":")) for name in names}
+            networks = {key: self.config.get_parsed_content(key) for key in keys}
         except Exception as error:
             raise self._explained(error, has_data=hasattr(self, "trainer")) from error
         for name, network in networks.items():
             if not isinstance(network, torch.nn.Module):
-                raise self._refused(f"{engine}::{name} is a {type(network).__name__}, not a network")
-        return next(iter(networks.values())) if len(networks) == 1 else torch.nn.ModuleDict(networks)
+                raise self._refused(f"{name} is a {type(network).__name__}, not a network")
+        return as_one(networks)
 
     def _link_case_lists(self, data: Path) -> None:
         """Link lists of cases, which bundles expect in their own folder, to the files beside the site's data."""
@@ -360,20 +345,27 @@ def evaluate(evaluator: Any, task: fedward.Task) -> dict[str, tuple[float, int]]
     """Run the bundle's evaluator.
 
     Returns:
-        The sum over cases and their number, by metric. Details by case are used where the evaluator keeps them;
-        values that are not numbers, MONAI's mark for an absent class, are not counted.
+        For each metric, MONAI's value times the number of cases, and that number. A metric with a value for each
+        class is reported as their mean.
     """
     with evaluator.add_event_handler(Events.ITERATION_COMPLETED, lambda engine: _follow(engine, task, "evaluate")):
         evaluator.run()
-    details, cases, sums = evaluator.state.metric_details, _cases(evaluator), {}
+    details = evaluator.state.metric_details
+    sums = {}
     for name, value in {} if task.stopped else evaluator.state.metrics.items():
-        if isinstance(details.get(name), torch.Tensor):
-            values = details[name].double()
-            values = values[torch.isfinite(values)]
-            sums[name] = (float(values.sum()), values.numel())
-        elif _is_scalar(value):
-            sums[name] = (float(value) * cases, cases)
+        mean = value.double().nanmean() if isinstance(value, torch.Tensor) and name in details else value
+        if _is_scalar(mean):
+            cases = _scored_cases(details.get(name), _cases(evaluator))
+            sums[name] = (float(mean) * cases, cases)
     return sums
+
+
+def _scored_cases(details: Any, cases: int) -> int:
+    """Count the cases with a score in a metric's buffer (rows, classes, ...), where NaN marks an absent class."""
+    if not isinstance(details, torch.Tensor) or not details.ndim or not details.numel():
+        return cases
+    scored = int(torch.isfinite(details).reshape(len(details), -1).any(dim=1).sum())
+    return math.ceil(cases * scored / len(details))  # a case has several rows if it is cut into patches
 
 
 def _workers_are_forks() -> bool:

@@ -214,10 +214,10 @@ async def test_each_record_names_who_approved_the_job(site):
 
 
 async def test_numbers_of_few_cases_are_withheld(site, hub):
-    few = site.hello(training_cases=0, validation_cases=5, skipped_cases=6)
+    few = site.hello(training_cases=0, validation_cases=6, skipped_cases=5)
     call = await site.connect(few, min_cases=6)
     hello = await hub.receive("hello")
-    assert (hello.validation_cases, hello.skipped_cases) == (0, 6)
+    assert (hello.validation_cases, hello.skipped_cases) == (6, 0)
     await call.write(pb.SiteMessage(progress=pb.Progress(round=1, stage="evaluate", fraction=1 / 3)))
     assert (await hub.receive("progress")).fraction == 0
     hub.send(pb.HubMessage(evaluate=pb.Evaluate(model=MODEL)))

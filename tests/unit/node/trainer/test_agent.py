@@ -290,6 +290,24 @@ async def test_an_interrupted_submission_is_repeated(site, hub, start, train):
     assert len({header.digest for header in hub.headers}) == 1
 
 
+@pytest.mark.parametrize("reason", [Reason.BAD_SAMPLE_COUNT, Reason.BAD_METRICS, Reason.FILTER_FAILED])
+async def test_a_refusal_that_keeps_a_round_from_closing_reaches_the_hub_as_a_failure(site, hub, start, train, reason):
+    rounds = site.plan.rounds.model_copy(update={"quorum": len(site.plan.sites)})
+    site.plan = site.plan.model_copy(update={"rounds": rounds})
+    hub.instruction = train(1)
+    hub.refusal = reason
+    assert await refusal_of(start(site)) is reason
+    assert (await hub.receive("failure")).reason == reason
+
+
+async def test_refused_scores_are_not_sent_for_ever(site, hub, start):
+    agent = start(site)
+    await hub.attached.wait()
+    hub.send(pb.HubMessage(abort=pb.Refusal(reason=Reason.BAD_METRICS)))
+    assert await refusal_of(agent) is Reason.BAD_METRICS
+    assert (await hub.receive("failure")).reason == Reason.BAD_METRICS
+
+
 async def test_an_agent_continues_with_the_next_round_when_one_is_closed(site, hub, start, train, program):
     hub.instruction = train(1)
     hub.refusal = Reason.ROUND_CLOSED

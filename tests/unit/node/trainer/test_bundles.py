@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+import runpy
+import shutil
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,6 +16,8 @@ import yaml
 from hack.forks import forked_programs
 from tests.unit.node.trainer import brats_folders as folders
 
+from fedward_cli.folders.bundles import WEIGHTS, write_files
+from fedward_cli.folders.monai_bundle import bundle_files
 from fedward_cli.local.processes import preloaded
 from fedward_node.trainer.program import ProgramProcess, Progress, Result, Task, create_first_model
 from fedward_protocol.bundle import read_bundle
@@ -35,6 +39,8 @@ def changed(change):
 def add_difficult_features(config):
     evaluator = config["validate"]["evaluator"]
     evaluator["key_val_metric"] = {"val/mean dice": evaluator["key_val_metric"]["val_mean_dice"]}
+    f1 = {"_target_": "ConfusionMatrix", "metric_name": "f1 score"}
+    evaluator["additional_metrics"] = {"f1": evaluator["key_val_metric"]["val/mean dice"] | f1}
     config["train"]["dataloader"]["persistent_workers"] = True
     config["held_out"] = "$int(open(@bundle_root + '/lists/held_out.txt').read())"
     # A round has two epochs, so from the second round on there is next to nothing left to learn with.
@@ -104,6 +110,23 @@ def test_a_bundle_trains_with_its_own_data_loaders_and_is_evaluated(trained):
 
     assert (first.samples, first.steps) == (4, 4)
     assert first.metrics["val_mean_dice"][1] == 1
+
+
+def test_the_f1_score_of_one_case_is_its_dice(trained):
+    metrics = trained.results[1].metrics
+
+    assert metrics["f1"] == pytest.approx(metrics["val_mean_dice"], abs=1e-6)
+
+
+def test_a_delivered_bundle_loads_whatever_its_network_is_called(trained, tmp_path, monkeypatch):
+    files = {name: text.replace("network_def", "unet") for name, text in read_bundle(EXAMPLE).items()}
+    write_files(tmp_path, bundle_files(folders.a_plan(model={"bundle": {"files": files}})))
+    (tmp_path / "models").mkdir()
+    shutil.copy(trained.models[1], tmp_path / WEIGHTS)
+    monkeypatch.syspath_prepend(tmp_path)
+
+    loaded = runpy.run_path(str(tmp_path / "load.py"))["load_network"]().state_dict()
+    assert all(np.array_equal(loaded[name], values) for name, values in read_tensors(trained.models[1]).items())
 
 
 def test_the_first_step_does_not_count_as_evaluation(trained):

@@ -242,3 +242,18 @@ async def test_min_cases_counts_the_cohorts_patients(site, hub, start, make_upda
     await site.submit(make_update(), min_cases=5)
     assert not hub.headers[0].report.metrics
     assert (await site.submit(make_update(2), min_cases=10)).refusal.reason == Reason.TOO_FEW_CASES
+
+
+async def test_no_mean_counts_more_cases_than_the_cohort_has(site, hub, start, make_update):
+    await start()
+    (await site.connect(site.hello(validation_cases=0))).cancel()
+    await site.submit(make_update())  # a Dice of 0.7 over 5 cases
+    dice = hub.headers[0].report.metrics["dice"]
+    assert (dice.sum, dice.count) == (pytest.approx(2.1), 3)
+
+
+async def test_the_labels_of_one_case_do_not_pass_for_enough_cases(site, hub, make_update):
+    (await site.connect(site.hello(validation_cases=1), min_cases=5)).cancel()
+    assert (await hub.receive("hello")).validation_cases == 0
+    await site.submit(make_update(), min_cases=5)
+    assert not hub.headers[0].report.metrics
