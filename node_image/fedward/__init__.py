@@ -9,8 +9,21 @@ for task in federation:
     task.submit(model, samples=len(train_set), metrics=metrics)
 """
 
+from fedward.cases import Case, Scan
 from fedward.client import Federation, Job, Task, connect, job
 from fedward.scores import Scores, classification, per_case
 from fedward.splits import Split
 
-__all__ = ["Federation", "Job", "Scores", "Split", "Task", "classification", "connect", "job", "per_case"]
+__all__ = [
+    "Case",
+    "Federation",
+    "Job",
+    "Scan",
+    "Scores",
+    "Split",
+    "Task",
+    "classification",
+    "connect",
+    "job",
+    "per_case",
+]

@@ -7,14 +7,17 @@ import os
 import select
 import socket
 import sys
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any
 
+from fedward import standalone_settings
+from fedward.cases import Case
 from fedward.exchange import DivergedError
 from fedward.initial import load_initial
 from fedward.job_file import VARIABLE, Job, job
 from fedward.models import Arrays, Model, arrays_of, check_first, check_tied
-from fedward.splits import Split, T, by_part, identifiers, is_external, parts_of
+from fedward.splits import Split, T, by_part, identifiers, is_external, place
 from fedward.standalone import Standalone
 from fedward.task import Metric, Task
 from fedward.tensor_roles import write_roles
@@ -75,7 +78,7 @@ class Federation:
         skipped_cases: cases left out because they could not be read.
         set_aside_cases: cases that a person at the hospital has left out.
         traits: codes that qualify this site's scores in the report: `PatientsUndeclared` and `SlicesUndrawn`.
-        test_cases: cases kept out of training and validation. `split` sets it; a job with `data.testFraction` needs it.
+        test_cases: cases kept out of training and validation. A job with `data.testFraction` needs it.
     """
 
     def __init__(self, current: Job, training_cases: int, validation_cases: int, skipped_cases: int) -> None:
@@ -86,6 +89,7 @@ class Federation:
         self.test_cases: int | None = None
         self._used_patients: set[str] = set()  # for training or validation
         self._test_patients: set[str] = set()
+        self._cohort_names: dict[str, str] = {}  # of patients, by the program's names
         self._job = current
         self._model: Model = {}
         self._announced_cases = 0
@@ -96,9 +100,30 @@ class Federation:
         self._stopped = 0
         self._metric_names: dict[str, str] = {}  # the program's, by the name under which they are sent
 
+    def cases(self) -> Split[Case]:
+        """Return the hospital's training, validation and test cases, and set their numbers.
+
+        They are the cases that a built-in task would use, whatever the layout of the folder. Each is read once to
+        check it.
+
+        Raises:
+            RefusedError: the data set lacks the job's channels, labels or classes, or has no case to train on.
+        """
+        from fedward_imaging.programs.cases import load_cases
+
+        if self._job.socket is None and not os.environ.get(standalone_settings.RUN):
+            detail = "federation.cases() needs a job's channels and labels; name a run's folder in FEDWARD_RUN"
+            raise RefusedError(Reason.TRAINING_FAILED, detail)
+        found = load_cases(self._job)
+        self.skipped_cases = found.skipped
+        self.set_aside_cases = found.set_aside
+        self._count(Split(**{name: [case.patient for case in own] for name, own in found.by_split.items()}))
+        return Split(**found.by_split)
+
     def split(self, cases: Iterable[T], patients: Iterable[Any]) -> Split[T]:
         """Divide cases by patient, following `data.validationFraction` and `data.testFraction`, and set their numbers.
 
+        A case that names one of the hospital's scans follows the hospital's patients, split and `setAside`.
         At an external site all cases are test cases. The job's first start fixes the result: patients who were added
         since, and those who have opted out, are in none of the lists.
 
@@ -107,19 +132,25 @@ class Federation:
             patients: each case's patient, as text or a whole number.
 
         Raises:
-            RefusedError: there is no case, none in the job's cohort, or not one patient for each.
+            RefusedError: there is no case, none in the job's cohort, not one patient for each, or an opt-out that
+                cannot be enforced.
         """
         names = identifiers(patients, "patients")
         given = list(cases)
-        parts = parts_of(given, names, self._job)
-        split = by_part(given, parts)
-        self.training_cases = len(split.training)
-        self.validation_cases = len(split.validation)
-        self.test_cases = len(split.test)
-        by_patient = by_part(names, parts)
-        self._test_patients = set(by_patient.test)
-        self._used_patients = {*by_patient.training, *by_patient.validation}
-        return split
+        placed = place(given, names, self._job)
+        pairs = set(zip(names, placed.patients, strict=True))
+        meanings = Counter(own for own, _ in pairs)
+        self._cohort_names |= {own: name for own, name in pairs if meanings[own] == 1}
+        self._count(by_part(names, placed.parts))
+        return by_part(given, placed.parts)
+
+    def _count(self, patients: Split[str]) -> None:
+        """Set the numbers of cases from each case's patient."""
+        self.training_cases = len(patients.training)
+        self.validation_cases = len(patients.validation)
+        self.test_cases = len(patients.test)
+        self._test_patients = set(patients.test)
+        self._used_patients = {*patients.training, *patients.validation}
 
     def __iter__(self) -> Iterator[Task]:
         if self._job.plan["data"].get("testFraction") and self.test_cases is None and not is_external(self._job):

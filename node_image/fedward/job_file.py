@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from fedward import standalone_settings
+from fedward_protocol.plan import Data
 
 VARIABLE = "FEDWARD_JOB"
 """Environment variable that names the job file, which the trainer agent writes."""
@@ -45,6 +46,24 @@ class Job:
     def data(self) -> Path | None:
         """The data set's folder; None at the hub, where the program runs without data."""
         return self.folders[0] if self.folders else None
+
+    @property
+    def channels(self) -> tuple[str, ...]:
+        """The names of a scan's channels in their order, from `data.modalities`."""
+        return tuple(self.plan["data"]["modalities"])
+
+    @property
+    def labels(self) -> dict[str, int]:
+        """The regions to segment in alphabetical order, numbered from 1 unless the job has `data.labelValues`."""
+        data = Data.model_validate(self.plan["data"])
+        names = () if data.targets else data.region_names
+        values = {each.region: each.value for each in data.label_values or ()}
+        return {name: values.get(name, 0) if values else number for number, name in enumerate(names, start=1)}
+
+    @property
+    def classes(self) -> dict[str, tuple[str, ...]]:
+        """The classes of each target in `data.targets`. A job that segments has none."""
+        return Data.model_validate(self.plan["data"]).wanted_classes or {}
 
     def write(self, path: Path) -> None:
         """Write the job file."""

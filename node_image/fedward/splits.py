@@ -1,28 +1,30 @@
-"""Divide a program's cases by patient."""
+"""Divide a program's cases by patient, as far as the hospital has not divided them."""
 
 from __future__ import annotations
 
 import functools
+import logging
 import os
-import re
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from itertools import compress
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
+from fedward.declarations import Declarations
+from fedward.given_cases import GivenCase, groups_of, recognise
 from fedward.job_file import Job
+from fedward.withdrawals import check_enforced, match_withdrawals
 from fedward_protocol.datasets.cohort import Part
-from fedward_protocol.datasets.enrolment import Candidate, Enrolment
-from fedward_protocol.datasets.opt_out_matching import match_lines
-from fedward_protocol.datasets.opt_outs import SHORT_NUMBER, read_opt_outs
+from fedward_protocol.datasets.enrolment import Enrolment
 from fedward_protocol.datasets.patient_split import reserve_for_test, validation_patients
+from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
 T = TypeVar("T")
 
-_MOST_NAMED_CASES = 100_000
-"""With more cases than this, the cohort holds only the patients."""
-_END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +34,14 @@ class Split(Generic[T]):
     training: list[T]
     validation: list[T]
     test: list[T]
+
+
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """Each case's part, and the name that its patient has in the job's cohort."""
+
+    parts: list[Part]
+    patients: list[str]
 
 
 def is_external(job: Job) -> bool:
@@ -75,39 +85,81 @@ def parts_of(cases: list[T], patients: list[str], job: Job) -> list[Part]:
     Raises:
         RefusedError: there is no case, or not one patient for each.
     """
-    if len(cases) != len(patients):
+    return place(cases, patients, job).parts
+
+
+def place(cases: Sequence[object], patients: list[str] | None, job: Job, proposed: Sequence[Part] = ()) -> Placement:
+    """Apply the hospital's declarations and the job's cohort to the cases that a program has found.
+
+    Args:
+        cases: anything. Those that name a file of the hospital's cases get that case's declarations.
+        patients: the program's name for each case's patient; None if every case has files and no such name.
+        job: the site's part in the job.
+        proposed: the program's own split. It is kept unless the hospital has one, or it divides a patient.
+
+    Raises:
+        RefusedError: there is no case, not one patient for each, or an opt-out that cannot be enforced.
+    """
+    if patients is not None and len(cases) != len(patients):
         detail = "federation.split() got different numbers of cases and patients; pass each case's patient"
         raise RefusedError(Reason.TRAINING_FAILED, detail)
     if not cases:
         raise RefusedError(Reason.DATASET_EMPTY, "federation.split() got no cases; check where the program looks")
-    ranked = _ranked_parts(set(patients), job)
     if job.data is None or len(job.folders) > 1:
-        # A baseline on the pooled data of several sites has no cohort of its own.
-        excluded = {patient for folder in job.folders for patient in _excluded(cases, patients, folder)}
-        return ["unused" if patient in excluded else ranked[patient] for patient in patients]
-    data = job.data if len(cases) <= _MOST_NAMED_CASES else None
-    candidates = [
-        _candidate(_files_of(case, data) if data else [], patient, ranked[patient], job.data)
-        for case, patient in zip(cases, patients, strict=True)
-    ]
-    # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
-    distinct = list(dict.fromkeys(candidates))
+        return _place_pooled(cases, patients or list(map(str, cases)), job)
+    declarations = _declarations(job.data, job)
+    given = recognise(cases, patients, declarations)
     enrolment = _enrolment(job.data, bool(job.plan["data"].get("testFraction")), is_external(job))
-    placed = dict(zip(distinct, enrolment.place(distinct), strict=True))
+    # A cohort of a release up to 0.5 has the program's names, and keeps its split.
+    members = enrolment.count_members(each.named for each in given)
+    is_earlier = enrolment.count_members(each.own for each in given) > members
+    if is_earlier:
+        given = [replace(each, named=each.own) for each in given]
+    withdrawals = match_withdrawals(given, declarations)
+    check_enforced(given, declarations, enrolment.lines_without_patient(withdrawals))
+    parts = _new_parts(given, withdrawals.excluded, job, proposed)
+    # A cohort that holds only patients cannot leave out one of their cases.
+    are_fixed = [is_earlier or bool(members and each.named.files) for each in given]
+    triples = zip(given, parts, are_fixed, strict=True)
+    allowed = [not _is_excluded(each) if is_fixed else part != "unused" for each, part, is_fixed in triples]
+    # Several cases may be one candidate: slices of one file, or all cases of a patient if they name no files.
+    candidates = {each.named: replace(each.named, is_usable=False) for each in given}
+    for each, part, is_allowed in zip(given, parts, allowed, strict=True):
+        if is_allowed:
+            candidates[each.named] = replace(each.named, part=part)
+    placed = dict(zip(candidates, enrolment.place(list(candidates.values()), withdrawals), strict=True))
     if set(placed.values()) == {"unused"}:
         detail = (
             "federation.split() got no case of the job's cohort: their patients have opted out, or they were added or "
             "renamed after the job began; restore the data, or start a new job"
         )
         raise RefusedError(Reason.DATASET_EMPTY, detail)
-    return [placed[candidate] for candidate in candidates]
+    parts = [placed[each.named] if is_allowed else "unused" for each, is_allowed in zip(given, allowed, strict=True)]
+    return Placement(parts, [each.named.patient for each in given])
 
 
-def _excluded(cases: list[T], patients: list[str], folder: Path) -> frozenset[str]:
-    """Return the patients that the opt-outs of one folder keep out."""
-    pairs = zip(cases, patients, strict=True)
-    named = (_candidate(_files_of(case, folder), patient, "unused", folder).named(folder) for case, patient in pairs)
-    return match_lines(read_opt_outs(folder).lines, named).excluded
+def _place_pooled(cases: Sequence[object], patients: list[str], job: Job) -> Placement:
+    """Divide the cases of a baseline on several sites' folders, which has no cohort of its own."""
+    given = recognise(cases, patients, Declarations(Path("/")))
+    excluded: set[str] = set()
+    for folder in job.folders:
+        declarations = _declarations(folder, job)
+        found = recognise(cases, patients, declarations)
+        withdrawn = match_withdrawals(found, declarations).excluded
+        excluded |= {each.own.patient for each in found if each.named.patient in withdrawn}
+        given = [now if now.own.files else before for before, now in zip(given, found, strict=True)]
+    withdrawn = frozenset(each.named.patient for each in given if each.own.patient in excluded)
+    return Placement(_new_parts(given, withdrawn, job, ()), patients)
+
+
+def _declarations(root: Path, job: Job) -> Declarations:
+    try:
+        from fedward_imaging.programs.declarations import read_declarations
+
+        return read_declarations(root, Data.model_validate(job.plan["data"]))
+    except ModuleNotFoundError as error:  # in a researcher's own image
+        _log.warning("the hospital's patients and split are not read without %s; install fedward[imaging]", error.name)
+        return Declarations(root)
 
 
 @functools.cache
@@ -115,51 +167,59 @@ def _enrolment(data: Path, has_test: bool, is_external_site: bool) -> Enrolment:
     return Enrolment(data, has_test=has_test, is_external=is_external_site)
 
 
-def _ranked_parts(everyone: set[str], job: Job) -> dict[str, Part]:
-    """Return each patient's part in a new cohort."""
+def _is_excluded(case: GivenCase) -> bool:
+    return case.declared is not None and case.declared.is_excluded
+
+
+def _new_parts(cases: Sequence[GivenCase], withdrawn: frozenset[str], job: Job, proposed: Sequence[Part]) -> list[Part]:
+    """Return each case's part in a new cohort."""
+    are_usable = [not _is_excluded(each) and each.named.patient not in withdrawn for each in cases]
     if is_external(job):
-        return dict.fromkeys(everyone, "test")
+        return ["test" if is_usable else "unused" for is_usable in are_usable]
+    groups = groups_of(cases)
+    declared = [each.declared.part if each.declared else None for each in cases]
+    usable = set(compress(groups, are_usable))
+    of_group = _parts_of_groups(_by_part(groups, declared), _by_part(groups, proposed), usable, job)
+    parts: list[Part] = []
+    for group, own, is_usable in zip(groups, declared, are_usable, strict=True):
+        is_left_out = own == "unused" or (own == "test" and of_group[group] != "test")
+        parts.append(of_group[group] if is_usable and not is_left_out else "unused")
+    return parts
+
+
+def _by_part(groups: Sequence[str], parts: Sequence[Part | None]) -> dict[Part | None, set[str]]:
+    found: dict[Part | None, set[str]] = defaultdict(set)
+    for group, part in zip(groups, parts, strict=False):
+        found[part].add(group)
+    return found
+
+
+def _parts_of_groups(
+    declared: dict[Part | None, set[str]], proposed: dict[Part | None, set[str]], usable: set[str], job: Job
+) -> dict[str, Part]:
+    """Place the patients. Those who are not `usable` keep their rank, so that nobody else moves."""
     data = job.plan["data"]
     seed = job.plan["seed"]
-    validation = validation_patients(everyone, everyone, data["validationFraction"], seed)
-    test: set[str] = set()
-    if fraction := data.get("testFraction"):
-        test = reserve_for_test(everyone - validation, everyone, round(fraction * len(everyone)), seed)
-    return {each: "validation" if each in validation else "test" if each in test else "training" for each in everyone}
+    validation = declared["validation"]
+    test = declared["test"] - validation
+    free = (declared["training"] | declared[None]) - validation - test
+    if not validation and _can_keep(proposed, free & usable):
+        validation = proposed["validation"] & free
+    else:
+        # A program that lists only the hospital's training cases still needs some to validate.
+        drawn = free - declared["training"] if validation else free
+        validation = validation | validation_patients(drawn, usable, data["validationFraction"], seed)
+    fraction = data.get("testFraction")
+    if fraction and not test:
+        test = reserve_for_test(free - validation, usable, round(fraction * len(free | validation)), seed)
+    parts: dict[str, Part] = defaultdict(lambda: "unused")
+    parts.update(dict.fromkeys(free, "training"))
+    parts.update(dict.fromkeys(validation, "validation"))
+    parts.update(dict.fromkeys(test if fraction else (), "test"))
+    return parts
 
 
-def _files_of(case: object, data: Path) -> list[Path]:
-    """Return the paths in the data set's folder that a case is, or holds as MONAI's dictionaries do."""
-    if isinstance(case, str | os.PathLike):
-        path = Path(case)
-        return [path] if path.is_relative_to(data) else []
-    if isinstance(case, Mapping):
-        case = list(case.values())
-    # A long list is a case's values, not its files.
-    if isinstance(case, list | tuple) and len(case) <= 32:
-        return [path for each in case for path in _files_of(each, data)]
-    return []
-
-
-def _candidate(files: list[Path], patient: str, part: Part, data: Path) -> Candidate:
-    if not files:
-        return Candidate(patient, patient, part)
-    relative = files[0].relative_to(data)
-    name = relative.as_posix()
-    # Only the program can read its files, so size and time stand for their content.
-    versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
-    label = f"{name} {versions[1:]}" if versions[1:] else ""
-    aliases = tuple(_names_in(relative))
-    image = f"{name} {versions[:1]}"
-    return Candidate(name, patient, part, image=image, label=label, aliases=aliases, files=tuple(files))
-
-
-def _names_in(path: Path) -> Iterator[str]:
-    """Yield what a hospital may call a case: it does not know how a program names its patients.
-
-    For P17/P17_visit2_0000.nii.gz these include P17 and P17_visit2. A short number is left out, because it more often
-    stands for a slice or a class than for a patient.
-    """
-    for part in path.parts:
-        names = (part[: end.start()] for end in _END_OF_NAME.finditer(part))
-        yield from (name for name in names if name and not SHORT_NUMBER.fullmatch(name))
+def _can_keep(proposed: dict[Part | None, set[str]], available: set[str]) -> bool:
+    """Return whether a program's own split divides no patient, and none of its parts has become empty."""
+    training, validation = proposed["training"] & available, proposed["validation"] & available
+    return bool(training) and training.isdisjoint(validation) and bool(validation) == bool(proposed["validation"])

@@ -7,6 +7,7 @@ import sys
 import time
 import warnings
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Protocol, TypeAlias
 
@@ -32,6 +33,7 @@ class _Connection(Protocol):
     _model: Model
     _announced_cases: int
     _metric_names: dict[str, str]
+    _cohort_names: dict[str, str]
     _used_patients: set[str]
     _test_patients: set[str]
 
@@ -188,7 +190,9 @@ class Task:
             metrics = {}
         means = self._means(metrics)
         if isinstance(metrics, Scores) and self._scores_file:
-            Path(self._scores_file).write_text(metrics.single.to_json())
+            # minCases, intervals and erasure must go by the hospital's patients.
+            patients = [self._federation._cohort_names.get(name, name) for name in metrics.single.patients]
+            Path(self._scores_file).write_text(replace(metrics.single, patients=patients).to_json())
         output = None
         if self.trains:
             self._check_samples(samples)

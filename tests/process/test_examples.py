@@ -12,9 +12,11 @@ import sys
 from pathlib import Path
 
 import nibabel
+import numpy as np
 import pytest
 from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
 from dp_accounting.rdp import RdpAccountant
+from PIL import Image
 
 from fedward import Task
 from fedward_cli.records import read_result
@@ -59,6 +61,34 @@ def test_the_commands_in_an_examples_header_work(tmp_path, example, metric):
         run(command, tmp_path)
     run(federate, tmp_path, "--out=out", "--set=rounds.count=1")
     check_completed(tmp_path / "out", metric)
+
+
+def write_site(root: Path, scans: str, masks: str, labels: dict[str, int], seed: int) -> None:
+    """Write pictures with a bright liver and a dark spleen."""
+    random = np.random.default_rng(seed)
+    for number in range(100, 112):
+        scan = random.normal(120, 8, (30, 30))
+        mask = np.zeros(scan.shape, np.uint8)
+        for name, top, contrast in (("liver", 3, 80), ("spleen", 17, -80)):
+            left = random.integers(2, 18)
+            scan[top : top + 9, left : left + 9] += contrast
+            mask[top : top + 9, left : left + 9] = labels[name]
+        for pattern, pixels in ((scans, scan.clip(0, 255)), (masks, mask)):
+            path = root / pattern.format(f"P{number}")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            Image.fromarray(pixels.astype(np.uint8)).save(path)
+    described = {"channel_names": {"0": "image"}, "labels": {"background": 0, **labels}}
+    (root / "dataset.json").write_text(json.dumps(described))
+
+
+@pytest.mark.extended
+def test_an_own_network_learns_at_hospitals_with_other_layouts_and_label_numbers(tmp_path):
+    write_site(tmp_path / "data/north", "images/{}.png", "masks/{}.png", {"liver": 1, "spleen": 2}, 0)
+    write_site(tmp_path / "data/south", "imagesTr/{}_0000.png", "labelsTr/{}.png", {"liver": 6, "spleen": 1}, 1)
+    (federate,) = header_commands("own_network/train.py")
+    run(federate, tmp_path, "--out=out")
+    assert [site.metrics["dice"] > 0.9 for site in read_result(tmp_path / "out").sites] == [True, True]
+    assert "own-network" in run("fedward audit patient P105 --from out --only north", tmp_path)
 
 
 def check_completed(out: Path, metric: str) -> None:

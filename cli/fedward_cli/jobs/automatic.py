@@ -11,13 +11,16 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig.capabilities import Capability, Obstacle
+from fedward_autoconfig.draft import ConfigurationError
 from fedward_autoconfig.inheritance import inherited_fields
+from fedward_autoconfig.programs import configure_program
 from fedward_cli.errors import InputError, damaged, visible
 from fedward_cli.folders.run import Folder
 from fedward_cli.jobs import machine
 from fedward_cli.jobs.findings import SiteData
 from fedward_cli.jobs.job_file import JobFile
 from fedward_cli.jobs.new_job import plain_spec
+from fedward_cli.jobs.program_files import asks_for_cases
 from fedward_cli.jobs.site_data import survey_sites
 from fedward_cli.records import CONFIGURATION, Choice, Configuration, read_closed, read_configuration
 from fedward_imaging.training.pretrained import UnreachableError, find_weights
@@ -62,18 +65,16 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     Raises:
         InputError: a site has no usable data, or the sites do not fit each other or the job.
     """
-    if job.job.spec.model.auto is None or not job.policies:
+    if not (_is_automatic(job) and job.policies):
         return job
     if out and (resumed := with_stored_choices(job, out)):
         return resumed
     given = _planned_fields(job.job)
-    has_effort = job.job.spec.model.auto.effort is not None
-    found = survey_sites(job, say)
-    for site, folder in job.data_folders().items():
-        if site not in found.statistics:
-            causes = (str(each) for each in found.findings if each.warning.sites == (site,))
-            raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    found = _survey_usable_sites(job, say)
     job = _with_findings_as_targets(job, found, say)
+    if job.job.spec.model.auto is None:
+        return _configured_program(job, given, found)
+    has_effort = job.job.spec.model.auto.effort is not None
     nsites = len(job.data_folders())
     cards = machine.with_room(machine.gpus(), nsites)
     limited = _within_gpu_memory(job.job, cards, nsites)
@@ -110,6 +111,32 @@ def configure_job(job: JobFile, say: Callable[[str], None], out: Path | None = N
     recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in choices)
     completed = _completed(job, Configuration(given=given, spec=_planned_fields(explicit), choices=recorded), found)
     return replace(completed, inherited=inherited_fields(choices), is_full_by_default=is_full)
+
+
+def _survey_usable_sites(job: JobFile, say: Callable[[str], None]) -> SiteData:
+    found = survey_sites(job, say)
+    for site, folder in job.data_folders().items():
+        if site not in found.statistics:
+            causes = (str(each) for each in found.findings if each.warning.sites == (site,))
+            raise InputError(*causes, f"{site} has no usable data; for details run: fedward data check {folder}")
+    return found
+
+
+def _is_automatic(job: JobFile) -> bool:
+    """Return whether a job has `model.auto`, or is a program that takes its channels and labels from the data."""
+    spec = job.job.spec
+    if spec.model.script is None:
+        return spec.model.auto is not None
+    return job.configuration is None and spec.data.format != "files" and asks_for_cases(job.code or {})
+
+
+def _configured_program(job: JobFile, given: dict[str, Any], found: SiteData) -> JobFile:
+    try:
+        chosen = configure_program(found.statistics, _planned_fields(job.job))
+    except ConfigurationError as error:
+        raise InputError(f"{job.path}: {error}") from error
+    recorded = tuple(Choice(field=each.field, value=each.value, reason=each.reason) for each in chosen.choices)
+    return _completed(job, Configuration(given=given, spec=chosen.spec, choices=recorded), found)
 
 
 def _can_plan_full(complete: Callable[..., object], say: Callable[[str], None]) -> bool:
@@ -191,7 +218,7 @@ def with_stored_choices(job: JobFile, out: Path) -> JobFile | None:
     Raises:
         InputError: the stored choices are damaged.
     """
-    stored = read_configuration(out) if job.job.spec.model.auto and Folder(out).plan.exists() else None
+    stored = read_configuration(out) if _is_automatic(job) and Folder(out).plan.exists() else None
     if stored is None:
         return None
     given = _planned_fields(job.job)

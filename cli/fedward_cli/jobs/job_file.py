@@ -136,7 +136,7 @@ class JobFile:
 
     def cautions(self, plan: Plan | None = None) -> list[str]:
         """Return the warnings about the settings of a plan, by default the job's own; none if only a hub has it."""
-        if self.needs_hub or not (self.earlier or self.configuration):
+        if self.needs_hub or self.job.spec.model.script or not (self.earlier or self.configuration):
             return []
         given = self.configuration.given if self.configuration else given_fields(self.job.spec)
         plan = plan or self.plan()

@@ -12,7 +12,7 @@ from typing import Any
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.jobs.program_files import included_paths, program_files
+from fedward_cli.jobs.program_files import asks_for_cases, included_paths, program_files
 from fedward_operator.api.common import API_VERSION
 from fedward_protocol.bundle import read_bundle
 from fedward_protocol.plan import metric_name
@@ -102,7 +102,7 @@ def new_job(
         files = program_files(source, included)
     return [
         {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": config_map}, "data": files},
-        _job(name, plain_spec({"format": "files"}) | {"model": model}),
+        _job(name, plain_spec({} if asks_for_cases(files) else {"format": "files"}) | {"model": model}),
     ]
 
 

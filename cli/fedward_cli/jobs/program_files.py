@@ -6,7 +6,7 @@ import ast
 import glob
 import os
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -136,6 +136,23 @@ def syntax_nodes(script: Script) -> Iterator[ast.AST]:
         if key.endswith(".py"):
             with suppress(SyntaxError, ValueError):  # reported when the program starts
                 yield from ast.walk(_parse(text))
+
+
+def asks_for_cases(files: Mapping[str, str]) -> bool:
+    """Return whether a program calls `cases()` on what `connect` returns, or on something named `federation`."""
+    federations = {"federation"}
+    receivers = set()
+    for node in syntax_nodes(Script(files=dict(files))):
+        match node:
+            case ast.Assign(targets=[target], value=ast.Call(func=function)) if _last_name(function) == "connect":
+                federations.add(_last_name(target))
+            case ast.Call(func=ast.Attribute(value=receiver, attr="cases"), args=[]):
+                receivers.add(_last_name(receiver))
+    return not federations.isdisjoint(receivers)
+
+
+def _last_name(node: ast.AST) -> str:
+    return ast.unparse(node).rpartition(".")[2]
 
 
 def files_left_behind(program: Path, script: Script) -> list[str]:

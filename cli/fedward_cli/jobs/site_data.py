@@ -107,16 +107,18 @@ def _opt_out_notices(root: Path, spec: FederatedJobSpec) -> list[Notice]:
     from fedward_imaging.datasets.files import walk
     from fedward_imaging.datasets.opening import open_dataset
     from fedward_imaging.datasets.selection import Selection
+    from fedward_imaging.programs.declarations import read_declarations
 
-    if spec.model.bundle:
-        message = "a MONAI bundle reads the folder by itself, so the patients who have opted out are NOT left out"
-        return [Notice(NoticeCode.OPT_OUT_UNKNOWN, 1, message, "Move their files out of the data set.")]
-    if spec.model.script is None:
+    if spec.built_in_task is not None:
         selection = Selection(spec.data, task=spec.built_in_task, targets=spec.data.wanted_classes)
         return open_dataset(root, selection).opt_out_notices()
-    # Only the program knows its cases and patients, so each file stands for one.
+    logging.getLogger("fedward_imaging").addHandler(logging.NullHandler())
+    declared = read_declarations(root, spec.data).opt_outs
+    known = {each.line for each in declared.verdicts if each.doubt is not Doubt.NOBODY}
+    lines = [line for line in read_opt_outs(root).lines if line not in known]
+    # The program may have further cases, so each file stands for one.
     paths = [path.relative_to(root).as_posix() for path in walk(root)[0]]
-    matches = match_lines(read_opt_outs(root).lines, (Named([path], [path], [path]) for path in paths))
+    matches = match_lines(lines, (Named([path], [path], [path]) for path in paths))
     remedy = "The line counts only if the program gives a patient that name in federation.split()."
     return [
         Notice(NoticeCode.OPT_OUT_UNKNOWN, len(each.lines), f"{each.places}: no file or folder has that name", remedy)

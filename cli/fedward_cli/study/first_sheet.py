@@ -145,7 +145,7 @@ def _protections(account: Account) -> list[Loss]:
 def _undoing(account: Account) -> Iterator[str]:
     yield "You can stop the job at any time."
     if account.plan.model.bundle:
-        yield "This job ignores your list of withdrawals: stop it, and remove the patient's files."
+        yield "This job's own code could ignore your list of withdrawals. To be sure, stop it and remove the files."
     else:
         yield f"If a patient withdraws, your staff list them in {OPT_OUT_FILE}."
         if account.is_foreign:

@@ -155,10 +155,16 @@ def _data(subject: Subject) -> str:
 def _patients(account: Account) -> str:
     plan = account.plan
     if plan.model.bundle:
-        return f"all in the folder, even those in {OPT_OUT_FILE}; the bundle itself divides them"
+        return (
+            f"those whom the bundle lists. From release 0.6, Fedward removes those in {OPT_OUT_FILE} from its lists, "
+            "or stops the site. The bundle's own code can open all files in the folder"
+        )
     chosen = f"all who are in the data set when the job first starts, except those in {OPT_OUT_FILE}"
     if account.is_foreign:
-        chosen = f"the foreign code can use all in the folder. If it lets Fedward choose: {chosen}"
+        chosen = (
+            "code that opens files by itself can use all in the folder, even test patients and those who have "
+            f"withdrawn. If the foreign code lets Fedward choose: {chosen}"
+        )
     if not account.allowance.has_updates:
         return f"{chosen}. They only test the finished model"
     validation, test = plan.data.validation_fraction, plan.data.test_fraction or 0

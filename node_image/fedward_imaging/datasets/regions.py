@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedward_imaging.datasets.cases import IGNORE, MOST_LABELS, Folder, Labels
 from fedward_imaging.datasets.description import invalid
 from fedward_protocol.datasets.label_values import outermost_first, visible_values
-from fedward_protocol.datasets.labels import label_name
+from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN, label_name
 from fedward_protocol.plan import Data
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -74,6 +74,13 @@ def undrawn_regions(folder: Folder, data: Data) -> tuple[bool, ...]:
         return not all(values and drawn.issuperset(values) for values in undrawn)
 
     return tuple(map(is_undrawn, regions))
+
+
+def check_labels(folder: Folder, data: Data) -> None:
+    """Raise LABEL_CONVENTION if a folder lacks the job's labels."""
+    region_codes(folder.labels, data, may_list=not folder.named_by)
+    if all(undrawn_regions(folder, data)):
+        raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)
 
 
 def used_labels(labels: Labels, data: Data) -> set[str]:

@@ -23,14 +23,13 @@ from fedward_imaging.datasets.dataset import Listed, Scan, Split, region_codes, 
 from fedward_imaging.datasets.discovery.layouts import Folder, region_names
 from fedward_imaging.datasets.job_cases import cases_of_job
 from fedward_imaging.datasets.opening import open_dataset
-from fedward_imaging.datasets.regions import used_labels
+from fedward_imaging.datasets.regions import check_labels, used_labels
 from fedward_imaging.datasets.selection import Selection
 from fedward_imaging.datasets.voxels.contacts import without_contacts
 from fedward_imaging.segmentation.preparation import Origin, prepare
 from fedward_imaging.segmentation.specification import is_softmax
 from fedward_imaging.training.cache import Arrays
 from fedward_imaging.training.prepared_cases import CaseReader, PreparedCases
-from fedward_protocol.datasets.labels import ALL_REGIONS_UNDRAWN
 from fedward_protocol.plan import Plan
 from fedward_protocol.reasons import Reason, RefusedError
 
@@ -63,7 +62,7 @@ def load_cases(
     prepared = PreparedCases(plan, cache_folder, segmentation_footprint, partial(_prepare, plan), partial(_wrap, plan))
 
     def check(folder: Folder) -> list[Checked[_Case]]:
-        _check_labels(folder, plan)
+        check_labels(folder, plan.data)
         return prepared.check(folder, threads)
 
     selection = Selection.for_job(plan, is_external=is_external)
@@ -158,13 +157,6 @@ def _by_patient(split: Split[_Case]) -> Sequence[Item]:
     for patient, item in zip(split.patients, split.training, strict=True):
         items.setdefault(patient, []).append(item)
     return [_Patient(own) for own in items.values()]
-
-
-def _check_labels(folder: Folder, plan: Plan) -> None:
-    """Raise LABEL_CONVENTION if a folder lacks the job's labels."""
-    region_codes(folder.labels, plan.data, may_list=not folder.named_by)
-    if all(undrawn_regions(folder, plan.data)):
-        raise RefusedError(Reason.LABEL_CONVENTION, ALL_REGIONS_UNDRAWN)
 
 
 def _prepare(plan: Plan, folder: Folder, scan: Scan) -> Arrays:

@@ -123,9 +123,10 @@ class CohortKeeper:
             RefusedError: the opt-outs cannot be read.
         """
         before, self._opt_outs = self._opt_outs, await asyncio.to_thread(self._read_opt_outs)
-        if self._opt_outs.lines and not self._reported:
-            _log.warning("the data set lists opt-outs, but this program does not use federation.split()")
-        return bool(self._reported) and self._opt_outs.lines != before.lines
+        follows_opt_outs = bool(self._reported) or self._plan.model.bundle is not None
+        if self._opt_outs.lines and not follows_opt_outs:
+            _log.warning("the data set lists opt-outs, but this program uses neither federation.cases() nor split()")
+        return follows_opt_outs and self._opt_outs.lines != before.lines
 
     def _erase_departed(self, cohort: Cohort) -> None:
         record = self._folder.erased

@@ -9,14 +9,14 @@ from __future__ import annotations
 import logging
 import os
 from collections import Counter, defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fedward_protocol.datasets.cohort import USED_PARTS, Changes, Cohort, Member, Part, key_id, pseudonym
 from fedward_protocol.datasets.name_index import Named
 from fedward_protocol.datasets.opt_out_matching import Matches, Verdict, match_lines
-from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.datasets.opt_outs import Line, read_opt_outs
 from fedward_protocol.files import write_file
 
 VARIABLE = "FEDWARD_COHORTS"
@@ -71,6 +71,7 @@ class Candidate:
         label: likewise.
         aliases: other names by which an opt-out can mean it.
         files: likewise.
+        former_name: its name in the cohort of a program that ran with a release up to 0.5.
     """
 
     name: str
@@ -81,6 +82,7 @@ class Candidate:
     label: str = ""
     aliases: tuple[str, ...] = ()
     files: tuple[Path, ...] = ()
+    former_name: str = ""
 
     def named(self, root: Path) -> Named:
         """Return its names in the data set with this folder."""
@@ -126,9 +128,25 @@ class Enrolment:
         pairs = zip(matched, allowed, strict=True)
         return [member is not None and not member.has_left and is_allowed for member, is_allowed in pairs]
 
-    def place(self, candidates: Sequence[Candidate]) -> list[Part]:
-        """Return the part of each case, and report the cohort to the trainer agent."""
-        self._match_opt_outs(candidates)
+    def count_members(self, candidates: Iterable[Candidate]) -> int:
+        """Return how many of these cases the fixed cohort has under the same names for case and patient."""
+        known = {(member.case, member.patient) for member in self._fixed().members}
+        return sum((self._pseudonym(each.name), self._pseudonym(each.patient)) in known for each in candidates)
+
+    def lines_without_patient(self, matches: Matches) -> list[Line]:
+        """Return the lines that fit no case, and no member whose files have been deleted."""
+        known = {mark for member in self._fixed().members for mark in (member.case, member.patient)}
+        return [each.line for each in matches.verdicts if each.fits_no_case and known.isdisjoint(self._deleted(each))]
+
+    def place(self, candidates: Sequence[Candidate], matches: Matches | None = None) -> list[Part]:
+        """Return the part of each case, and report the cohort to the trainer agent.
+
+        The opt-outs are matched with the candidates' names, unless the caller passes the `matches`.
+        """
+        if matches is None:
+            self._match_opt_outs(candidates)
+        else:
+            self.matches = matches
         cohort = self._fixed()
         if cohort.members:
             members = self._with_departures(cohort.members, candidates)
@@ -201,7 +219,8 @@ class Enrolment:
     def _new_members(self, candidates: Sequence[Candidate], earlier: Sequence[Member]) -> list[Member]:
         triples = zip(candidates, self._match(self._draft, candidates), self._excluded(candidates), strict=True)
         members = [self._member(each) for each, known, is_out in triples if known is None and not is_out]
-        inherited = _earlier_parts(members, [*earlier, *self._draft])
+        former = [self._member(replace(each, name=each.former_name)) for each in candidates if each.former_name]
+        inherited = _earlier_parts([*members, *former], [*earlier, *self._draft])
         return [replace(member, part=self._part_after(member, inherited.get(member.patient))) for member in members]
 
     def _member(self, case: Candidate) -> Member:

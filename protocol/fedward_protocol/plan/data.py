@@ -145,3 +145,7 @@ class Data(Frozen):
     def wanted_classes(self) -> dict[str, tuple[str, ...]] | None:
         """The classes of each target, as far as they are listed; None without targets."""
         return {target.name: target.classes or () for target in self.targets} if self.targets else None
+
+    def with_known_format(self) -> Data:
+        """Return the section with the format `auto` in place of `files`, for Fedward's own reading of the folder."""
+        return self.model_copy(update={"format": "auto"}) if self.format == "files" else self

@@ -1,7 +1,7 @@
 """The training program for MONAI bundles: runs a bundle's own trainer and evaluator, one round at a time.
 
 The bundle is used as published. Only what belongs to the federation is changed: the data folder, the number of epochs,
-and handlers that load, save or validate models during training.
+the cases that the hospital excludes or holds out, and handlers that load, save or validate models during training.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import inspect
+import itertools
 import json
 import math
 import multiprocessing
@@ -18,6 +19,7 @@ import shutil
 import sys
 import warnings
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from pydoc import locate
 from typing import Any
@@ -37,6 +39,7 @@ import fedward
 from fedward.gpu_memory import gpu_out_of_memory, is_gpu_out_of_memory
 from fedward_imaging.training.bundle_parts import as_one, components, engine_keys, network_keys
 from fedward_imaging.training.device import prepare_device
+from fedward_node.trainer.programs.bundle_cases import CaseLists
 from fedward_protocol.bundle import is_case_list, path_in_bundle
 from fedward_protocol.plan import metric_name, seed_of
 from fedward_protocol.reasons import Reason, RefusedError
@@ -59,9 +62,10 @@ def main() -> None:
         torch.manual_seed(seed_of(job.plan["seed"], "initial model"))
         fedward.connect(bundle.network())
         return
+    job = replace(job, folders=(job.data.absolute(),))
     training = job.plan["training"]
     local_epochs = 1 if training["localSteps"] else training["localEpochs"]
-    bundle.open(job.data.absolute(), max(1, job.plan["rounds"]["count"] * local_epochs))
+    bundle.open(job.folders[0], max(1, job.plan["rounds"]["count"] * local_epochs), job)
     network, trainer, evaluator = bundle.network(), bundle.trainer, bundle.evaluator
     cases = _cases(trainer)
     if not cases:
@@ -70,7 +74,7 @@ def main() -> None:
     rounds = Rounds(bundle, network)
     for task in federation:
         task.load(network)
-        metrics = evaluate(evaluator, task) if evaluator and task.evaluates else {}
+        metrics = evaluate(evaluator, task) if federation.validation_cases and task.evaluates else {}
         if task.trains and not task.stopped:
             task.check_metrics(metrics)
             steps, loss = rounds.train(task)
@@ -175,12 +179,13 @@ class Bundle:
             detail = f"evaluation.metric is {wanted}, but the bundle reports {', '.join(metrics) or 'no metrics'}"
             raise RefusedError(Reason.BUNDLE_INVALID, detail)
 
-    def open(self, data: Path, epochs: int) -> None:
+    def open(self, data: Path, epochs: int, job: fedward.Job | None = None) -> None:
         """Build the trainer and the evaluator on a site's data.
 
         Args:
             data: the data set's folder.
             epochs: of the whole job; learning-rate schedules that refer to the bundle's number of epochs get this one.
+            job: with it, the bundle's cases follow the hospital's declarations and the job's cohort.
 
         Raises:
             RefusedError: BUNDLE_INVALID, without any text that could come from the data.
@@ -203,17 +208,29 @@ class Bundle:
             settings[reference[1:]] = epochs
         self._adapt_parts()
         self.config.update({name: value for name, value in settings.items() if name in self.config})
+        lists = CaseLists(self.config, self._trainer, self._evaluator)
         try:
-            for name, statements in self.config.get().items():
-                if isinstance(statements, list) and (name == "initialize" or ".run()" in str(statements)):
-                    # What the bundle does before it starts its trainer.
-                    for index in (index for index, each in enumerate(statements) if ".run()" not in str(each)):
-                        self.config.get_parsed_content(f"{name}::{index}")
+            # A statement may set the seed with which the cases are divided, or may build a data set.
+            statements = self._preparations()
+            for key in itertools.takewhile(lambda key: not lists.are_used_by(key), statements):
+                self.config.get_parsed_content(key)
+            if job is not None:
+                lists.follow_declarations(job)
+            for key in statements:  # each is evaluated only once
+                self.config.get_parsed_content(key)
             self.trainer = self.config.get_parsed_content(self._trainer)
             if self._evaluator:
                 self.evaluator = self.config.get_parsed_content(self._evaluator)
         except Exception as error:
             raise self._explained(error, has_data=True) from error
+
+    def _preparations(self) -> list[str]:
+        """Return the keys of the statements that the bundle runs before it starts its trainer."""
+        keys = []
+        for name, statements in self.config.get().items():
+            if isinstance(statements, list) and (name == "initialize" or ".run()" in str(statements)):
+                keys += [f"{name}::{index}" for index, each in enumerate(statements) if ".run()" not in str(each)]
+        return keys
 
     def _adapt_parts(self) -> None:
         for name, item in components(self.config):
@@ -259,6 +276,8 @@ class Bundle:
 
     def _explained(self, error: Exception, *, has_data: bool = False) -> RefusedError:
         """Say which part of the configuration failed; with data, an exception's own text may name a patient."""
+        if isinstance(error, RefusedError):
+            return error
         place, cause = "", error
         while True:
             if str(cause).startswith("Failed to"):

@@ -1,0 +1,93 @@
+"""Recognise the hospital's cases among those that a program has found by itself."""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.opt_out_matching import Matches
+
+_MOST_FILES = 32
+"""A longer list holds a case's values, not its files."""
+
+
+@dataclass(frozen=True, slots=True)
+class Declared:
+    """What a hospital declares about one case.
+
+    Attributes:
+        has_patient: The patient is declared, and is not just the case's name.
+        part: Its part in the hospital's own split, or None if the job draws it.
+        is_excluded: It is set aside, or an opt-out keeps its patient out.
+    """
+
+    name: str
+    patient: str
+    has_patient: bool
+    part: Part | None
+    is_excluded: bool
+    files: tuple[Path, ...] = ()
+
+
+class Declarations:
+    """The declared cases of one data set. There are none if Fedward cannot read its layout.
+
+    Attributes:
+        opt_outs: The patients whom each line of the opt-outs means among these cases.
+    """
+
+    def __init__(self, root: Path, cases: Sequence[Declared] = (), opt_outs: Matches | None = None) -> None:
+        self.root = root
+        self.cases = cases
+        self.opt_outs = opt_outs or Matches()
+        files = [(file, case) for case in cases for file in case.files]
+        self._by_file = _index((path, case) for file, case in files for path in (os.path.realpath(file), file.name))
+        self._by_folder = _index((os.path.realpath(file.parent), case) for file, case in files)
+        self._by_name = _index((case.name, case) for case in cases)
+        self._by_patient = _index((case.patient, case) for case in cases)
+
+    def find(self, case: object) -> Declared | None:
+        """Return the declarations of a program's case, which is known by a file, by its folder or by its name."""
+        paths = [path for path in paths_in(case) if path and "\0" not in path] if self.cases else []
+        for index in (self._by_file, self._by_folder):
+            if found := [each for path in paths if (each := self._look_up(index, path))]:
+                return _strictest(found)
+        return self._by_name.get(case) if isinstance(case, str) else None
+
+    def find_patient(self, name: str) -> Declared | None:
+        """Return the declarations of the patient who has this name, or who has the only case with it."""
+        return self._by_patient.get(name) or self._by_name.get(name)
+
+    def _look_up(self, index: Mapping[str, Declared], path: str) -> Declared | None:
+        return index.get(os.path.realpath(self.root / path)) or index.get(os.path.realpath(path)) or index.get(path)
+
+
+def paths_in(case: object) -> Iterator[str]:
+    """Yield the texts and paths that a case is, or holds as MONAI's dictionaries do."""
+    if isinstance(case, Mapping):
+        case = list(case.values())
+    if isinstance(case, str | os.PathLike):
+        yield os.fspath(case)
+    elif isinstance(case, list | tuple) and len(case) <= _MOST_FILES:
+        for each in case:
+            yield from paths_in(each)
+
+
+def _index(pairs: Iterable[tuple[str, Declared]]) -> dict[str, Declared]:
+    """Return the cases by their keys. A key that several patients share, such as a class's folder, means nobody."""
+    by_key: dict[str, list[Declared]] = defaultdict(list)
+    for key, case in pairs:
+        by_key[key].append(case)
+    return {key: _strictest(cases) for key, cases in by_key.items() if len({each.patient for each in cases}) == 1}
+
+
+def _strictest(cases: Sequence[Declared]) -> Declared:
+    """Combine the cases that a program does not tell apart, or uses as one, such as a pair of scans to register."""
+    first = min(cases, key=lambda case: case.name)
+    has_one_part = all(case.part == first.part for case in cases)
+    is_excluded = any(case.is_excluded for case in cases)
+    return replace(first, part=first.part if has_one_part else "unused", is_excluded=is_excluded)

@@ -1,0 +1,103 @@
+"""The cases that a program has found by itself, with their patients and their identity in a cohort."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from fedward.declarations import Declarations, Declared, paths_in
+from fedward_protocol.datasets.enrolment import Candidate
+from fedward_protocol.datasets.opt_outs import SHORT_NUMBER
+
+_MOST_NAMED_CASES = 100_000
+"""With more cases than this, the cohort holds only the patients."""
+_END_OF_NAME = re.compile(r"_|\.(?=[A-Za-z])|$")
+
+
+@dataclass(frozen=True, slots=True)
+class GivenCase:
+    """One case of a program.
+
+    Attributes:
+        own: The case under the program's names, as the cohorts of releases up to 0.5 have it.
+        named: The case under the hospital's names, as far as they are known.
+        declared: The declarations of the case, or those of its patient if only the patient is recognised.
+    """
+
+    own: Candidate
+    named: Candidate
+    declared: Declared | None
+
+
+def recognise(cases: Sequence[object], patients: Sequence[str] | None, declarations: Declarations) -> list[GivenCase]:
+    """Relate a program's cases to the hospital's. Without `patients`, an unknown case is a patient of its own."""
+    root = declarations.root
+    files = [files_of(case, root) for case in cases]
+    found = [declarations.find(case) for case in cases]
+    if patients is None:
+        pairs = zip(found, files, strict=True)
+        patients = [known.patient if known else os.path.relpath(own[0], root) for known, own in pairs]
+    of_patient = {patient: known for patient, known in zip(patients, found, strict=True) if known}
+    has_names = len(cases) <= _MOST_NAMED_CASES
+    given = []
+    for own_files, patient, known in zip(files, patients, found, strict=True):
+        own = _candidate(own_files if has_names else [], patient, root)
+        declared = known or of_patient.get(patient) or declarations.find_patient(patient)
+        named = own
+        if known and has_names:
+            named = replace(_candidate(own_files or known.files, patient, root), name=known.name, former_name=own.name)
+        if declared and declared.has_patient:
+            named = replace(named, patient=declared.patient)
+        given.append(GivenCase(own, named, declared))
+    return given
+
+
+def groups_of(cases: Sequence[GivenCase]) -> list[str]:
+    """Name for each case the group that stays in one part, because the hospital or the program joins its cases."""
+    neighbours: dict[tuple[str, str], set[tuple[str, str]]] = defaultdict(set)
+    for case in cases:
+        links = {("program", case.own.patient)} | ({("hospital", case.declared.patient)} if case.declared else set())
+        for link in links:
+            neighbours[link].add(("cohort", case.named.patient))
+        neighbours["cohort", case.named.patient] |= links
+    groups: dict[tuple[str, str], str] = {}
+    for patient in sorted({case.named.patient for case in cases}):
+        pending = [("cohort", patient)]
+        while pending:
+            if (node := pending.pop()) not in groups:
+                groups[node] = patient
+                pending += neighbours[node]
+    return [groups["cohort", case.named.patient] for case in cases]
+
+
+def files_of(case: object, data: Path) -> list[Path]:
+    """Return the paths of a case that begin with the data set's folder."""
+    return [path for path in map(Path, paths_in(case)) if path.is_relative_to(data)]
+
+
+def _candidate(files: Sequence[Path], patient: str, data: Path) -> Candidate:
+    if not files:
+        return Candidate(patient, patient, "unused")
+    relative = Path(os.path.relpath(files[0], data))
+    name = relative.as_posix()
+    # Only the program can read its files, so size and time stand for their content.
+    versions = [(status.st_size, status.st_mtime_ns) for status in (path.stat() for path in files if path.exists())]
+    label = f"{name} {versions[1:]}" if versions[1:] else ""
+    aliases = tuple(_names_in(relative))
+    image = f"{name} {versions[:1]}"
+    return Candidate(name, patient, "unused", image=image, label=label, aliases=aliases, files=tuple(files))
+
+
+def _names_in(path: Path) -> Iterator[str]:
+    """Yield what a hospital may call a case: it does not know how a program names its patients.
+
+    For P17/P17_visit2_0000.nii.gz these include P17 and P17_visit2. A short number is left out, because it more often
+    stands for a slice or a class than for a patient.
+    """
+    for part in path.parts:
+        names = (part[: end.start()] for end in _END_OF_NAME.finditer(part))
+        yield from (name for name in names if name and not SHORT_NUMBER.fullmatch(name))

@@ -1,0 +1,111 @@
+"""Find whom the opt-outs mean among a program's own cases, and stop the site where that is not possible."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from fedward.declarations import Declarations
+from fedward.given_cases import GivenCase
+from fedward_protocol.datasets.consent_columns import TABLES
+from fedward_protocol.datasets.opt_out_files import find_lists, may_be_opt_out_list
+from fedward_protocol.datasets.opt_out_matching import Doubt, Matches, Objection, Verdict, match_lines
+from fedward_protocol.datasets.opt_outs import Line, read_opt_outs
+from fedward_protocol.reasons import Reason, RefusedError
+
+_WORKBOOK = ".xlsx"
+
+
+def match_withdrawals(cases: Sequence[GivenCase], declarations: Declarations) -> Matches:
+    """Return the verdicts on the opt-outs, by the hospital's names and by the program's, for the cohort's patients."""
+    root = declarations.root
+    of_program: dict[str, set[str]] = defaultdict(set)
+    of_hospital: dict[str, set[str]] = defaultdict(set)
+    for case in cases:
+        of_program[case.own.patient].add(case.named.patient)
+        if case.declared:
+            of_hospital[case.declared.patient].add(case.named.patient)
+    declared = {each.line: each for each in declarations.opt_outs.verdicts if _meant(each)}
+    unknown = {case.own.patient for case in cases if case.declared is None}
+    verdicts: list[Verdict] = []
+    for own in _own_verdicts(cases, root):
+        theirs = declared.get(own.line)
+        # The hospital's patient 17 need not be the one whom the program numbers 17.
+        if theirs is None or _meant(own) & unknown or (theirs.leaving is None and own.leaving is not None):
+            verdicts += _renamed(own, of_program)
+    leaving = Matches(tuple(verdicts)).leaving
+    for theirs in declared.values():
+        verdicts += (each for each in _renamed(theirs, of_hospital) if each.leaving or each.held - leaving)
+    return Matches(tuple(verdicts))
+
+
+def check_enforced(cases: Sequence[GivenCase], declarations: Declarations, unsettled: Iterable[Line]) -> None:
+    """Refuse cases among which a patient who has opted out may be hidden.
+
+    Args:
+        cases: the program's cases.
+        declarations: the hospital's.
+        unsettled: the lines that fit no case, and no member who has left the job's cohort.
+
+    Raises:
+        RefusedError: DATASET_UNREADABLE.
+    """
+    unknown = [case for case in cases if case.declared is None]
+    if not unknown:
+        return
+    verdicts = _own_verdicts(unknown, declarations.root)
+    unmatched = {each.line for each in verdicts if not _meant(each)}
+    present = [each for each in declarations.opt_outs.verdicts if _meant(each) and each.line in unmatched]
+    recognised = {case.declared.patient for case in cases if case.declared}
+    hidden = {each.line for each in present if not _meant(each) <= recognised}
+    doubtful = unmatched.intersection(unsettled) | {each.line for each in present}
+    # If one line fits, the program names its patients as the list does.
+    uses_same_names = any(each.leaving for each in verdicts)
+    if uses_same_names or all(case.own.files for case in unknown):
+        doubtful = _named_in_tables(doubtful, declarations.root)
+    if lines := hidden | doubtful:
+        raise not_enforceable(lines)
+
+
+def not_enforceable(lines: Iterable[Line]) -> RefusedError:
+    """Return the refusal for opt-outs that cannot be related to a program's cases. It names no patient."""
+    ordered = tuple(sorted(lines, key=lambda line: (line.file, line.number)))
+    detail = (
+        f"{Objection(Doubt.NOBODY, ordered, frozenset()).places}: the opt-out cannot be enforced, because the "
+        "program's cases do not show whose they are; use federation.cases(), or list the cases by their files. "
+        "Or remove the patient from the data set, and then start the line with #"
+    )
+    return RefusedError(Reason.DATASET_UNREADABLE, detail)
+
+
+def _own_verdicts(cases: Sequence[GivenCase], root: Path) -> tuple[Verdict, ...]:
+    distinct = dict.fromkeys(case.own for case in cases)
+    return match_lines(read_opt_outs(root).lines, (each.named(root) for each in distinct)).verdicts
+
+
+def _meant(verdict: Verdict) -> frozenset[str]:
+    return Matches((verdict,)).excluded
+
+
+def _renamed(verdict: Verdict, names: Mapping[str, set[str]]) -> Iterator[Verdict]:
+    if verdict.leaving is None:
+        yield replace(verdict, held=frozenset(name for each in verdict.held for name in names.get(each, ())))
+    else:
+        yield from (replace(verdict, leaving=name) for name in sorted(names.get(verdict.leaving, ())))
+
+
+def _named_in_tables(lines: set[Line], root: Path) -> set[Line]:
+    """Return the lines whose name occurs in a file that may assign scans to patients. A workbook may hold any."""
+    found: set[Line] = set()
+    for path in find_lists(root, endings=(*TABLES, ".json", _WORKBOOK)) if lines else ():
+        if may_be_opt_out_list(path):
+            continue
+        if path.suffix.lower() == _WORKBOOK:
+            return lines
+        content = (root / path).read_bytes()
+        text = "\n".join(content.decode(encoding, "replace") for encoding in ("utf-8", "cp1252", "utf-16")).casefold()
+        found |= {line for line in lines if re.search(rf"(?<![\w.]){re.escape(line.name.casefold())}(?![\w.])", text)}
+    return found

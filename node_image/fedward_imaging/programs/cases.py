@@ -1,0 +1,89 @@
+"""Check and divide a site's cases as the built-in tasks do, and read them with a job's channels and labels."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedward.cases import UNKNOWN, Case, Scan
+from fedward.job_file import Job
+from fedward_imaging.datasets.job_cases import Listed, Split, cases_of_job
+from fedward_imaging.datasets.opening import open_dataset, scan_reader
+from fedward_imaging.datasets.regions import check_labels, region_codes, undrawn_regions
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.voxels.scans import read_case
+from fedward_protocol.plan import Data, Plan
+from fedward_protocol.reasons import Reason, RefusedError
+from fedward_protocol.tasks import task_of_job
+
+
+@dataclass(frozen=True, slots=True)
+class SiteCases:
+    """The cases by split, and the numbers of those that are unusable or set aside."""
+
+    by_split: dict[str, list[Case]]
+    skipped: int
+    set_aside: int
+
+
+def load_cases(job: Job) -> SiteCases:
+    """Read every case once to check it, and return those of the job's cohort.
+
+    Raises:
+        RefusedError: the data set lacks the job's channels or labels, or has no case to train on.
+    """
+    plan = Plan.model_validate(job.plan)
+    if not all(job.classes.values()):
+        raise RefusedError(Reason.LABEL_CONVENTION, "a target has no classes; list them in data.targets")
+    selection = replace(
+        Selection.for_job(plan, is_external=plan.is_external(job.site)),
+        data=plan.data.with_known_format(),
+        task=task_of_job(None, has_targets=bool(plan.data.targets)),
+    )
+    splits = [_split(root, selection) for root in job.folders]
+    classes = job.classes
+    read = partial(_read, selection, job.labels)
+    by_split: dict[str, list[Case]] = {"training": [], "validation": [], "test": []}
+    for each in (listed for split in splits for listed in split.listed):
+        positions = {target: classes[target].index(name) for target, name in each.case.classes.items()}
+        by_split[each.split].append(Case(each.case.name, each.patient, positions, partial(read, each)))
+    return SiteCases(by_split, sum(each.skipped for each in splits), sum(each.set_aside for each in splits))
+
+
+def _split(root: Path, selection: Selection) -> Split[bool]:
+    dataset = open_dataset(root, selection)
+    if dataset.folder.has_masks:
+        check_labels(dataset.folder, selection.data)
+    return cases_of_job(dataset.check(scan_reader(dataset.channels, lambda _case, _scan: True)))
+
+
+def _read(selection: Selection, numbers: dict[str, int], listed: Listed[bool]) -> Scan:
+    folder = listed.folder
+    scan = read_case(folder, listed.case, selection.channels or ())
+    image = np.ascontiguousarray(scan.image)
+    if not folder.has_masks:
+        return Scan(image, scan.affine, scan.labels, np.zeros(1, np.int64), np.zeros((1, 0), np.int8))
+    codes, table = region_codes(scan.legend, selection.data, may_list=False)
+    labels = table.astype(np.int8)
+    labels[(table > 1) | np.array(undrawn_regions(folder, selection.data))] = UNKNOWN
+    parts = np.ascontiguousarray(codes[scan.labels])
+    sizes = np.bincount(parts.ravel(), minlength=len(labels)) @ (labels == 1)
+    return Scan(image, scan.affine, parts, _painted(labels, sizes, numbers, selection.data), labels)
+
+
+def _painted(
+    labels: NDArray[np.int8], sizes: NDArray[np.int64], numbers: dict[str, int], data: Data
+) -> NDArray[np.int64]:
+    """Return each part's value in a label map, from the table (parts, labels) and each label's number of voxels."""
+    names = list(numbers)
+    parts_in = (labels == 1).sum(axis=0)
+    largest_first = sorted(range(len(names)), key=lambda column: (-sizes[column], -parts_in[column]))
+    listed = [names.index(each.region) for each in data.label_values or () if each.region in numbers]
+    painted = np.where((labels == UNKNOWN).any(axis=1), UNKNOWN, 0)
+    for column in listed or largest_first:
+        painted[labels[:, column] == 1] = numbers[names[column]]
+    return painted

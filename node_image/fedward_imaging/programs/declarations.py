@@ -1,0 +1,71 @@
+"""Read a hospital's declarations for a program that finds its cases by itself."""
+
+from __future__ import annotations
+
+import json
+import logging
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+from fedward.declarations import Declarations, Declared
+from fedward_imaging.datasets.opening import Dataset, DeclaredCase, Exclusion, open_dataset
+from fedward_imaging.datasets.selection import Selection
+from fedward_imaging.datasets.splits.split_files import SPLIT
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.identifiers import caseless
+from fedward_protocol.datasets.opt_outs import UnreadableOptOutsError
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_log = logging.getLogger(__name__)
+
+
+def read_declarations(root: Path, data: Data) -> Declarations:
+    """Return what a data set declares; nothing if its layout is one that only the program can read.
+
+    Raises:
+        RefusedError: the opt-outs cannot be read, or the data set's own split cannot be followed.
+    """
+    dataset = _open(root, data.with_known_format())
+    if dataset is None:
+        return Declarations(root)
+    if _has_foreign_split(root):
+        _log.warning('%s does not list the names of cases under "training", so it is left to the program', SPLIT)
+        dataset.folder = replace(dataset.folder, root=None)  # the file is looked for there
+    return Declarations(root, list(map(_declared, dataset.declared())), dataset.opt_outs)
+
+
+def _open(root: Path, data: Data) -> Dataset | None:
+    # The job's targets may show which table has the labels, or may mean something only to the program.
+    for targets in [data.wanted_classes, None] if data.targets else [None]:
+        try:
+            return open_dataset(root, Selection(data, targets=targets))
+        except RefusedError as refused:
+            if isinstance(refused, UnreadableOptOutsError) or refused.reason is Reason.MALFORMED:
+                raise
+            cause = refused.detail
+    _log.warning("the program alone decides on patients and splits, because Fedward finds no cases: %s", cause)
+    return None
+
+
+def _has_foreign_split(root: Path) -> bool:
+    """Return whether a file only has the name of a split, as a bundle's own list of cases may have."""
+    try:
+        listed = json.loads((root / SPLIT).read_bytes())
+    except (OSError, ValueError):
+        return False
+    names = listed.get("training") if isinstance(listed, dict) else None
+    return not isinstance(names, list) or any(isinstance(each, dict | list) for each in names)
+
+
+def _declared(found: DeclaredCase) -> Declared:
+    case = found.case
+    return Declared(
+        name=case.name,
+        patient=found.patient,
+        has_patient=bool(case.patient) or caseless(found.patient) != caseless(case.name),
+        part=None if found.split is None else cast("Part", found.split or "unused"),
+        is_excluded=found.exclusion in (Exclusion.OPTED_OUT, Exclusion.SET_ASIDE),
+        files=case.files,
+    )

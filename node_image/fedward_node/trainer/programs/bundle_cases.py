@@ -1,0 +1,117 @@
+"""Apply a hospital's declarations and the job's cohort to the lists of cases in a MONAI bundle."""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+from monai.bundle.config_parser import ConfigParser
+
+from fedward.given_cases import files_of
+from fedward.job_file import Job
+from fedward.splits import by_part, is_external, place
+from fedward.withdrawals import not_enforceable
+from fedward_imaging.programs.declarations import read_declarations
+from fedward_protocol.datasets.cohort import Part
+from fedward_protocol.datasets.opt_out_matching import Doubt
+from fedward_protocol.datasets.opt_outs import read_opt_outs
+from fedward_protocol.plan import Data
+from fedward_protocol.reasons import Reason, RefusedError
+
+_FOUND = "fedward_found_"
+_USED = "fedward_used_"
+
+_log = logging.getLogger(__name__)
+
+
+class CaseLists:
+    """The argument `data` of the data sets that a bundle's engines load.
+
+    Creating it moves each list to a key of its own, so that it can be replaced before a data set reads any scan.
+
+    Args:
+        config: a configuration of which nothing has been built yet.
+        trainer: the key of its trainer.
+        evaluator: the key of its evaluator, or an empty one.
+    """
+
+    def __init__(self, config: ConfigParser, trainer: str, evaluator: str) -> None:
+        self._config = config
+        engines: dict[Part, str] = {"training": trainer, "validation": evaluator}
+        keys = {part: _list_key(config, engine) for part, engine in engines.items() if engine}
+        are_separate = all(keys.values()) and len(set(keys.values())) == len(keys)
+        self._keys = keys if are_separate else {}
+        for part, key in self._keys.items():
+            config.update({_FOUND + part: config[key], _USED + part: f"@{_FOUND}{part}", key: f"@{_USED}{part}"})
+
+    def are_used_by(self, key: str) -> bool:
+        """Return whether evaluating a key would evaluate one of the lists."""
+        seen = set()
+        pending = {key}
+        while pending:
+            seen.add(current := pending.pop())
+            pending |= self._config.ref_resolver.find_refs_in_config(self._config.get(current), current).keys() - seen
+        return any(each.startswith(_USED) for each in seen)
+
+    def follow_declarations(self, job: Job) -> None:
+        """Give the data sets only the cases that they may use.
+
+        Raises:
+            RefusedError: an opt-out cannot be enforced, or no case is left.
+        """
+        root = job.folders[0]
+        found = {part: self._config.get_parsed_content(_FOUND + part) for part in self._keys}
+        are_lists = bool(found) and all(isinstance(each, list | tuple) for each in found.values())
+        if not (are_lists and all(files_of(case, root) for each in found.values() for case in each)):
+            _check_nothing_declared(job)
+            return
+        if is_external(job):
+            found = {"validation": found.get("validation", [])}
+        cases = [case for each in found.values() for case in each]
+        if not cases:
+            raise RefusedError(Reason.DATASET_EMPTY, "the bundle finds no case in the data set's folder")
+        proposed = [part for part, each in found.items() for _ in each]
+        split = by_part(cases, _without_repeats(cases, proposed, place(cases, None, job, proposed).parts))
+        # An external site builds the trainer too, but never runs it.
+        used = {"training": split.training, "validation": split.validation}
+        if is_external(job):
+            used = dict.fromkeys(used, split.test)
+        if not used["training"]:
+            raise RefusedError(Reason.DATASET_EMPTY, "the hospital's declarations leave the bundle no training case")
+        for part in self._keys:
+            self._config.ref_resolver.resolved_content[_USED + part] = used[part]
+
+
+def _without_repeats(cases: list[Any], proposed: list[Part], parts: list[Part]) -> list[Part]:
+    """Use a case only once if the bundle lists it for both training and validation."""
+    training = set(map(repr, by_part(cases, proposed).training))
+    triples = zip(cases, proposed, parts, strict=True)
+    return ["unused" if own == "validation" and repr(case) in training else part for case, own, part in triples]
+
+
+def _list_key(config: ConfigParser, engine: str) -> str:
+    """Follow an engine's loader and its data sets to the key of their list; return an empty key if there is none."""
+    key = next((f"{engine}::{name}" for name in config[engine] if name.endswith("data_loader")), "")
+    while key:
+        target, component = _referred(config, key)
+        if not (isinstance(component, dict) and "_target_" in component):
+            return key if key.endswith("::data") else ""
+        key = next((f"{target}::{name}" for name in ("dataset", "data") if name in component), "")
+    return ""
+
+
+def _referred(config: ConfigParser, key: str) -> tuple[str, Any]:
+    while isinstance(value := config.get(key), str) and value.startswith("@"):
+        key = value[1:].replace("#", "::")
+    return key, value
+
+
+def _check_nothing_declared(job: Job) -> None:
+    """Refuse a bundle whose cases are hidden in its own code, if a patient in the folder may have opted out."""
+    root = job.folders[0]
+    declarations = read_declarations(root, Data.model_validate(job.plan["data"]))
+    absent = {each.line for each in declarations.opt_outs.verdicts if each.doubt is Doubt.NOBODY}
+    if lines := [line for line in read_opt_outs(root).lines if line not in absent and not line.is_header]:
+        raise not_enforceable(lines)
+    if any(case.is_excluded or case.part for case in declarations.cases):
+        _log.warning("the bundle's data sets have no lists of files, so the hospital's split and setAside do not apply")

@@ -1,0 +1,34 @@
+"""Choose the channels and the labels or classes of a training program that calls `federation.cases()`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fedward_autoconfig.channels import choose_modalities
+from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.job import Configuration
+from fedward_autoconfig.pool import pool_sites
+from fedward_autoconfig.regions import choose_regions
+from fedward_autoconfig.targets import choose_classes
+from fedward_protocol.datasets.statistics import Statistics
+
+_FIELDS = ("modalities", "regions", "targets")
+
+
+def configure_program(statistics: Mapping[str, Statistics], given: Mapping[str, Any]) -> Configuration:
+    """Complete a job's `data` by the rules of the built-in tasks. All else is left to the program.
+
+    Raises:
+        ConfigurationError: the sites cannot be combined, or a given field does not fit their data.
+    """
+    draft = Draft(given, "quick")
+    pool = pool_sites(statistics)
+    choose_modalities(draft, pool, may_lack=bool(draft.get("training.channelDropout")))
+    if draft.get("data.targets"):
+        choose_classes(draft, pool)
+    else:
+        choose_regions(draft, pool)
+    data = given["data"] | {name: value for name, value in draft.spec["data"].items() if name in _FIELDS}
+    chosen = tuple(each for each in draft.choices if each.field.removeprefix("data.").startswith(_FIELDS))
+    return Configuration({**given, "data": data}, chosen)

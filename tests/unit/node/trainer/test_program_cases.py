@@ -1,0 +1,230 @@
+"""What a hospital declares holds for `federation.cases()`, `federation.split()` and bundles."""
+
+import itertools
+import json
+import os
+import pickle
+import sys
+
+import numpy as np
+import pytest
+from PIL import Image
+from tests.unit.node.factories import SITE, make_plan
+
+from fedward import Federation, Job
+from fedward.splits import _enrolment
+from fedward_protocol.datasets.cohort import Cohort, Member, key_id, pseudonym
+from fedward_protocol.datasets.enrolment import VARIABLE, CohortFolder
+from fedward_protocol.files import write_file
+from fedward_protocol.plan import Data, Model, Script
+from fedward_protocol.reasons import RefusedError
+
+KEY = b"k" * 32
+NAMES = [f"scan{number}" for number in range(100, 116)]
+"""Each two are of one patient, from P501 on."""
+LISTED = {"training": NAMES[:10], "validation": NAMES[10:14], "test": NAMES[14:]}
+EXPECTED = LISTED | {"training": NAMES[3:10]}
+
+
+@pytest.fixture
+def data(tmp_path):
+    root = tmp_path / "data"
+    mask = np.zeros((16, 16), np.uint8)
+    mask[2:6, 2:6] = 7
+    mask[8:11, 8:11] = 3
+    for seed, name in enumerate(NAMES):
+        for kind, pixels in (("images", np.random.default_rng(seed).integers(0, 255, mask.shape)), ("masks", mask)):
+            (root / kind).mkdir(parents=True, exist_ok=True)
+            Image.fromarray(pixels.astype(np.uint8)).save(root / kind / f"{name}.png")
+    rows = [f"images/{name}.png,P{501 + at // 2},{('ill', 'well')[at % 2]}" for at, name in enumerate(NAMES)]
+    (root / "labels.csv").write_text("\n".join(["image,patient,diagnosis", *rows]))
+    (root / "opt-out.txt").write_text("P501")
+    (root / "split.json").write_text(json.dumps(LISTED))
+    describe(root)
+    return root
+
+
+def describe(root, **fields):
+    described = {"channel_names": ["image"], "labels": {"liver": 7, "spleen": 3}, "setAside": ["scan102"]}
+    (root / "dataset.json").write_text(json.dumps(described | fields))
+
+
+@pytest.fixture
+def cohort(data, tmp_path, monkeypatch):
+    folder = CohortFolder.of_trainer(tmp_path / "state")
+    write_file(folder.data, os.fsencode(data.resolve()))
+    write_file(folder.key, KEY)
+    monkeypatch.setenv(VARIABLE, str(folder.path))
+    return folder
+
+
+def job_at(root, **fields):
+    """Return the job of a program that has just started."""
+    _enrolment.cache_clear()
+    regions = {"spleen": ["spleen"], "liver": ["liver"]}
+    data = Data(**{"dataset": "a", "modalities": ["image"], "regions": regions, "test_fraction": 0.2} | fields)
+    plan = make_plan().model_copy(update={"model": Model(script=Script()), "data": data})
+    return Job(plan.model_dump(mode="json", by_alias=True), SITE, (root,), root.parent, socket="unused")
+
+
+def federation_at(root, **fields):
+    federation = Federation(job_at(root, **fields), 0, 0, 0)
+    federation._socket.close()
+    return federation
+
+
+def names_in(split):
+    return {part: [name for name in NAMES if name in str(getattr(split, part))] for part in LISTED}
+
+
+def files(root):
+    return [root / f"images/{name}.png" for name in NAMES]
+
+
+WAYS = {
+    "cases": lambda root: federation_at(root).cases(),
+    "paths": lambda root: federation_at(root).split(files(root), NAMES),
+    "masks": lambda root: federation_at(root).split([{"label": f"masks/{name}.png"} for name in NAMES], range(16)),
+    "names": lambda root: federation_at(root).split(NAMES, range(16)),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_program_follows_the_declarations_and_its_cohort_has_the_hospitals_names(data, cohort, way):
+    assert names_in(WAYS[way](data)) == EXPECTED
+    cohort.found.replace(cohort.fixed)
+    assert cohort.read_fixed().patients_with([pseudonym(KEY, "scan104")]) == {pseudonym(KEY, "P503")}
+
+    (data / "opt-out.txt").write_text("P501\nscan104")
+    assert names_in(WAYS[way](data))["training"] == ["scan103", *NAMES[6:10]]
+    found = Cohort.parse(cohort.found.read_bytes())
+    assert (found.departed(), found.changes.unknown_opt_outs) == ({pseudonym(KEY, "P503")}, 0)
+
+
+def test_without_a_listed_split_both_ways_draw_the_same_patients(data):
+    (data / "split.json").unlink()
+    drawn = names_in(WAYS["cases"](data))
+    assert all(drawn.values())
+    assert names_in(WAYS["paths"](data)) == drawn
+
+
+def test_a_programs_own_file_named_like_a_split_is_left_to_it(data):
+    (data / "split.json").write_text(json.dumps({"folds": [0, 1]}))
+    assert sorted(itertools.chain(*names_in(WAYS["paths"](data)).values())) == NAMES[3:]
+
+
+def test_a_cohort_of_0_5_keeps_its_split_and_loses_the_withdrawn_patient(data, cohort):
+    parts = zip(NAMES, itertools.cycle(("training", "validation")))
+    members = [Member(pseudonym(KEY, f"images/{name}.png"), pseudonym(KEY, name), part) for name, part in parts]
+    write_file(cohort.fixed, Cohort(key_id(KEY), tuple(members)).to_json())
+
+    assert names_in(WAYS["paths"](data)) == {"training": NAMES[4::2], "validation": NAMES[3::2], "test": []}
+    found = Cohort.parse(cohort.found.read_bytes())
+    assert found.follows(cohort.read_fixed())
+    assert found.departed() == {pseudonym(KEY, name) for name in NAMES[:2]}
+
+
+def test_positions_stop_the_site_unless_they_come_with_the_hospitals_patients(data):
+    with pytest.raises(RefusedError, match="line 1: the opt-out cannot be enforced") as refused:
+        federation_at(data).split(range(16), range(16))
+    assert "P501" not in refused.value.detail
+
+    split = federation_at(data).split(range(16), [f"P{501 + at // 2}" for at in range(16)])
+    assert (split.training, split.test) == ([4, 5, 6, 7, 8, 9], [14, 15])
+
+
+def test_an_unknown_format_stops_the_site_only_if_a_table_names_the_patient(tmp_path):
+    cases = [tmp_path / f"{name}.h5" for name in NAMES]
+    (tmp_path / "opt-out.txt").write_text("P501")
+    assert federation_at(tmp_path).split(cases, NAMES).training
+    (tmp_path / "index.csv").write_text("file,patient\nscan100.h5,P501")
+    with pytest.raises(RefusedError, match="cannot be enforced"):
+        federation_at(tmp_path).split(cases, NAMES)
+
+
+def voxels(mask):
+    return dict(zip(*np.unique(mask, return_counts=True), strict=True))
+
+
+@pytest.mark.parametrize(
+    ("fields", "mask", "sizes"),
+    [
+        ({}, {0: 231, 1: 16, 2: 9}, [16, 9]),
+        ({"regions": {"spleen": ["spleen"]}}, {0: 247, 1: 9}, [9]),
+        ({"regions": {"spleen": ["spleen"], "whole": ["liver", "spleen"]}}, {0: 231, 1: 9, 2: 16}, [9, 25]),
+        ({"label_values": [{"region": "liver", "value": 5}]}, {0: 240, 5: 16}, [16, 9]),
+    ],
+)
+def test_a_mask_has_the_jobs_numbers(data, fields, mask, sizes):
+    case = federation_at(data, **fields).cases().training[0]
+    scan = pickle.loads(pickle.dumps(case)).read()
+    assert (case.patient, scan.image.shape) == ("P502", (1, 16, 16, 1))
+    assert (voxels(scan.mask), scan.masks.sum(axis=(1, 2, 3)).tolist()) == (mask, sizes)
+
+
+def test_a_label_that_the_hospital_has_not_drawn_is_not_background(data):
+    describe(data, labels={"liver": 7, "spleen": 3, "kidney": 9}, undrawn=["kidney"])
+    scan = federation_at(data, regions={"kidney": ["kidney"], "liver": ["liver"]}).cases().training[0].read()
+    assert list(map(voxels, (scan.mask, *scan.masks))) == [{-1: 240, 2: 16}, {-1: 256}, {0: 240, 1: 16}]
+
+
+def test_classes_have_the_jobs_order(data):
+    cases = federation_at(data, targets=[{"name": "diagnosis", "classes": ["well", "ill"]}]).cases()
+    assert names_in(cases) == EXPECTED
+    assert [case.classes for case in cases.test] == [{"diagnosis": 1}, {"diagnosis": 0}]
+    assert cases.test[0].read().masks.shape == (0, 16, 16, 1)
+
+
+def bundle_lists(root, cases="sorted(glob.glob(@dataset_dir + 'images/*'))", held_out=4):
+    """Return the training and the validation cases of a bundle that holds out its last ones."""
+    from fedward_node.trainer.programs.bundle import Bundle
+
+    engine = {"device": "cpu", "network": "@network"}
+    config = {
+        "imports": ["$import glob"],
+        "dataset_dir": ".",
+        "cases": f"$[{{'image': each}} for each in {cases}]",
+        "network": {"_target_": "torch.nn.Identity"},
+        "first": f"$@cases[:-{held_out}]",
+        "train": {
+            "dataset": {"_target_": "Dataset", "data": "@first"},
+            "loader": {"_target_": "DataLoader", "dataset": "@train#dataset"},
+        },
+        "loader": {"_target_": "DataLoader", "dataset": {"_target_": "Dataset", "data": f"$@cases[-{held_out}:]"}},
+        "trainer": {"_target_": "SupervisedTrainer", "train_data_loader": "@train#loader", **engine}
+        | {"max_epochs": 1, "optimizer": None, "loss_function": None},
+        "evaluator": {"_target_": "SupervisedEvaluator", "val_data_loader": "@loader", **engine},
+        "initialize": ["$@trainer.logger.debug('a statement that builds the data set')"],
+    }
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(root.parent)
+        patch.setattr(sys, "path", [*sys.path])
+        bundle = Bundle({"train.json": json.dumps(config)}, root.parent / "bundle")
+        bundle.open(root, 1, job_at(root, test_fraction=None))
+    return [[case["image"] for case in each.data_loader.dataset.data] for each in (bundle.trainer, bundle.evaluator)]
+
+
+def bundle_names(root, **options):
+    return [[name for name in NAMES if name in str(paths)] for paths in bundle_lists(root, **options)]
+
+
+@pytest.mark.torch
+def test_a_bundle_follows_the_declarations(data, cohort):
+    assert bundle_names(data) == [EXPECTED["training"], EXPECTED["validation"]]
+    assert Cohort.parse(cohort.found.read_bytes()).patients_with([pseudonym(KEY, "P503")])
+
+
+@pytest.mark.torch
+def test_a_bundle_keeps_its_own_split_unless_that_divides_a_patient(data):
+    (data / "split.json").unlink()
+    assert bundle_names(data) == [NAMES[3:12], NAMES[12:]]
+    drawn = names_in(federation_at(data, test_fraction=None).cases())
+    assert bundle_names(data, held_out=3) == [drawn["training"], drawn["validation"]]
+
+
+@pytest.mark.torch
+def test_a_bundle_that_hides_its_files_runs_only_without_opt_outs(data):
+    with pytest.raises(RefusedError, match="cannot be enforced"):
+        bundle_lists(data, cases="range(6)")
+    (data / "opt-out.txt").unlink()
+    assert bundle_lists(data, cases="range(6)") == [[0, 1], [2, 3, 4, 5]]
