@@ -80,6 +80,7 @@ class Capability(Enum):
     CHANNEL_DROPOUT = Requirement((0, 5), Provider.BOTH, "channels that may be missing", "training.channelDropout")
     INITIAL_OUTPUTS = Requirement((0, 5), Provider.BOTH, "outputs that are kept by name", "training.initialOutputs")
 
+    ANCESTORS = Requirement((0, 6), Provider.BOTH, "a record of the jobs that trained model.initial")
     COARSE_PROFILE = Requirement((0, 6), Provider.BOTH, "a coarse scan profile", "training.coarseProfile", bool)
 
     def is_needed_by(self, spec: Mapping[str, Any]) -> bool:

@@ -49,6 +49,19 @@ def are_shared(modalities: Sequence[str], sites: Iterable[Statistics]) -> bool:
     return bool(modalities) and all(has_channels(site, modalities) for site in sites)
 
 
+def lacking_channels(site: Statistics, modalities: Sequence[str]) -> list[str]:
+    """Return those of a job's channels that a site's scans do not have."""
+    own = {channel_name(each.name) for each in site.channels}
+    return [] if has_channels(site, modalities) else [name for name in modalities if channel_name(name) not in own]
+
+
+def unused_channels(sites: Iterable[Statistics], modalities: Sequence[str]) -> list[str]:
+    """Return the channels that some site has besides a job's own. Grey and colour are no further channels."""
+    wanted = {channel_name(name) for name in modalities}
+    by_site = ({channel_name(each.name) for each in site.channels} for site in sites)
+    return sorted({name for own in by_site if own & wanted for name in own - wanted})
+
+
 def choose_modalities(draft: Draft, pool: Pool, *, may_lack: bool = False) -> list[str]:
     """Choose `data.modalities`, and return them in one spelling. With `may_lack`, a site needs only some of them."""
     found = _channels_by_site(pool)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
 from fedward_autoconfig.draft import Draft
-from fedward_autoconfig.earlier import REASON, EarlierModel, inherit_field, outputs
+from fedward_autoconfig.earlier import REASON, EarlierModel, UnfitModelError, inherit_field, outputs
 from fedward_autoconfig.settings import Settings
 from fedward_protocol import classifier
 from fedward_protocol.classifier import FIRST_STEP
@@ -31,6 +31,7 @@ def classification_conflicts(job: Settings) -> Iterator[tuple[str, str]]:
 def inherit_classifier(draft: Draft, earlier: EarlierModel, _: Sequence[Statistics]) -> bool:
     """Let a job that only evaluates decide as the earlier model did. A classifier has no regions."""
     _inherit_head(draft, earlier.plan)
+    _check_head(draft, earlier.plan)
     if draft.only_evaluates and draft.can_use(Capability.THRESHOLD):
         _inherit_thresholds(draft, earlier)
     return False
@@ -44,6 +45,18 @@ def _inherit_head(draft: Draft, earlier: Plan) -> None:
     if private := earlier.training.differential_privacy:
         # Shared noise needs several sites, and nothing is trained.
         inherit_field(draft, "training.differentialPrivacy", private.model_copy(update={"shared_noise": None}))
+
+
+def _check_head(draft: Draft, earlier: Plan) -> None:
+    """Refuse to turn a linear head's differential privacy on or off: the two kinds scale their features differently."""
+    was_private = earlier.training.differential_privacy is not None
+    if not classifier.architecture_of(earlier.model).is_frozen or draft.is_private == was_private:
+        return
+    then, now, remedy = ("with", "without", "set") if was_private else ("without", "with", "remove")
+    raise UnfitModelError(
+        f"is a linear head that was fitted {then} differential privacy, and a job {now} it scales the features "
+        f"differently; remove model.initial to fit a new head, or {remedy} training.differentialPrivacy"
+    )
 
 
 def _inherit_thresholds(draft: Draft, earlier: EarlierModel) -> None:

@@ -7,13 +7,17 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from fedward_autoconfig.draft import Draft
+from fedward_autoconfig.draft import ConfigurationError, Draft
 from fedward_autoconfig.fields import check_field
 from fedward_protocol.classifier import THRESHOLD, thresholds_by_target
 from fedward_protocol.datasets.classes import class_name
 from fedward_protocol.plan import Frozen, Plan, Target
 
 REASON = "as in model.initial"
+
+
+class UnfitModelError(ConfigurationError):
+    """The weights of `model.initial` cannot be loaded into the job's model."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,8 +36,8 @@ class EarlierModel:
 
     @property
     def training_sites(self) -> tuple[str, ...]:
-        """The sites known to have trained the weights. A bundle names none, nor does a job that only scored."""
-        return tuple(self.plan.training_sites) if self.plan.rounds.count else ()
+        """The sites known to have trained the weights, also in still earlier jobs. A bundle names none."""
+        return tuple(sorted({site for ancestor in self.plan.lineage for site in ancestor.sites}))
 
     def threshold_of(self, position: int) -> float | None:
         """Return the probability from which a target's second class is predicted; None if unknown, or it has more."""

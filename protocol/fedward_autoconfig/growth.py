@@ -34,6 +34,16 @@ def keep_common_outputs(draft: Draft, earlier: Plan) -> None:
         draft.choose("training.initialOutputs", earlier.output_names, f"the weights of {show_names(common)} are kept")
 
 
+def only_refines(draft: Draft) -> bool:
+    """Return whether a job starts from `model.initial`, and is not known to add a region to it.
+
+    A new region needs features that the model lacks, which the small steps of fine-tuning are slow to form.
+    """
+    earlier = draft.get("training.initialOutputs")
+    adds_region = earlier and not set(draft.get("data.regions") or ()) <= set(earlier)
+    return draft.get("model.initial") is not None and not adds_region
+
+
 def growth_cautions(plan: Plan, sites: Sequence[Statistics]) -> Iterator[str]:
     """Name the labels that a job adds to `model.initial`, that it leaves out, and that it may forget."""
     regions = plan.data.regions or brats_regions(sites)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from fedward_autoconfig.draft import Draft
 from fedward_autoconfig.geometry import Geometry
+from fedward_autoconfig.growth import only_refines
 from fedward_autoconfig.networks import FULL_FILTERS
 from fedward_autoconfig.pool import Pool
 from fedward_autoconfig.scores import choose_score_noise
@@ -181,7 +182,7 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
     elif _starts_from_mobilenet(draft):
         reason = "larger steps erase what the encoder has learnt; the decoder gets twice this rate"
         draft.choose("training.optimizer.lr", 2e-3, reason)
-    elif draft.get("model.initial") is not None or draft.get("model.network.pretrained") is not None:
+    elif only_refines(draft) or draft.get("model.network.pretrained") is not None:
         draft.choose("training.optimizer.lr", recipe.learning_rate / 5, "small steps preserve the initial weights")
     elif (narrowing := _narrowing(draft)) > 1:
         reason = "Adam's best rate grows as a network gets narrower"
@@ -193,7 +194,7 @@ def _choose_optimizer(draft: Draft, recipe: _Recipe) -> None:
 
 
 def _starts_from_mobilenet(draft: Draft) -> bool:
-    return draft.get("model.initial") is None and draft.get("model.network.pretrained") == MOBILENET_V3.name
+    return not only_refines(draft) and draft.get("model.network.pretrained") == MOBILENET_V3.name
 
 
 def _uses_muon(draft: Draft) -> bool:

@@ -31,8 +31,8 @@ def one_core():
     os.sched_setaffinity(0, allowed)
 
 
-def score_again(weights, site, out):
-    printed = fedward("run", site, "--rounds=0", f"--set=model.initial.file={weights}", "--out", out)
+def score_again(weights, site, out, *options):
+    printed = fedward("run", site, *options, "--rounds=0", f"--set=model.initial.file={weights}", "--out", out)
     assert "taken from model.initial" in printed
     assert "but model.initial has" not in printed
     return read_result(out)
@@ -50,7 +50,7 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     south = write_site(tmp_path / "south", spacing=(2, 2, 2))
     fedward("run", north, south, "--rounds=1", "--set=training.localSteps=8", "--out", tmp_path / "first")
 
-    again = score_again(tmp_path / "first/model.safetensors", south, tmp_path / "again")
+    again = score_again(tmp_path / "first/model.safetensors", south, tmp_path / "again", "--set=seed=5")
 
     assert scores_at("south", again) == scores_at("south", read_result(tmp_path / "first"))
     assert "ScoredAfterTraining" not in {each.reason for each in again.problems}
@@ -59,6 +59,9 @@ def test_a_segmentation_is_scored_at_the_spacing_and_with_the_window_of_all_its_
     table = (tmp_path / "first/run/trainers/north/cases.csv").read_text("utf-8-sig")
     held_out = [row["case"] for row in csv.DictReader(table.splitlines()) if row["split"] == "validation"]
     trained = sorted({f"patient{number}" for number in range(8)}.difference(held_out))
+    assert "at north, south" in (tmp_path / "again/model-card.md").read_text().partition("Earlier training")[2]
+    audit = fedward("audit", "patient", trained[0], "--from", tmp_path / "again")
+    assert f"north: this run continues {tmp_path / 'first'}, whose cohort has them and which they trained" in audit
     copy = shutil.copytree(tmp_path / "north", tmp_path / "copy")
     (copy / "split.json").write_text(json.dumps({"training": trained[2:], "validation": trained[:2] + held_out}))
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import filecmp
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,8 +17,13 @@ from fedward_cli.folders.run import Folder
 from fedward_cli.folders.site_copy import SITE_MODEL, read_folder
 from fedward_cli.records import Record, parse
 from fedward_imaging.training.description import DESCRIPTION, Description
+from fedward_protocol.classifier import SOLVER
+from fedward_protocol.datasets.enrolment import CohortFolder
 from fedward_protocol.kept_models import MODEL, RECEIPT
-from fedward_protocol.plan import Plan
+from fedward_protocol.plan import Ancestor, Plan
+from fedward_protocol.profiles import PROFILES
+from fedward_protocol.reasons import RefusedError
+from fedward_protocol.tensors import TensorFile
 
 _WEIGHTS = "models/model.safetensors"
 
@@ -102,21 +107,49 @@ def run_of(weights: Path) -> Folder | None:
     """Return the run that delivered some weights, if they still lie in its folder or in its bundle."""
     if weights.match(_WEIGHTS):
         bundle = weights.absolute().parent.parent
-        if _delivered(run := Folder(bundle.parent), bundle):
+        run = Folder(bundle.parent)
+        if _delivered(run, bundle) or _has_same_trained_tensors(run, weights):
             return run
     run = Folder(weights.parent)
     return run if weights.name == MODEL and _has_plan(run) else None
 
 
+def runs_behind(weights: Path) -> Iterator[Folder]:
+    """Yield the run that delivered some weights, then the run that this one started from, and so on."""
+    seen = set()
+    while (run := run_of(weights)) and run.out not in seen:
+        seen.add(run.out)
+        yield run
+        if not run.weights.is_symlink():
+            return
+        weights = run.weights.readlink()
+
+
+def lineage_of(weights: Path) -> tuple[Ancestor, ...]:
+    """Return the jobs that are known to have trained some weights, the newest first."""
+    lineage: tuple[Ancestor, ...] = ()
+    for model in [run.model for run in runs_behind(weights)] or [weights]:
+        earlier = earlier_model(model)
+        lineage += earlier.plan.lineage if earlier else ()
+        if earlier is None or earlier.plan.ancestors:  # a plan of version 0.5 records none, but its folder has a link
+            break
+    return lineage
+
+
 def sites_that_trained(weights: Path) -> dict[str, Path | None]:
     """Return the sites that are known to have trained some weights, each with its data folder if the run was local."""
-    if run := run_of(weights):
-        weights = run.model
-    earlier = earlier_model(weights)
-    if earlier is None:
-        return {}
-    folders = data_folders_of(Folder(weights.parent))
-    return {site: folders.get(site) for site in earlier.training_sites}
+    folders: dict[str, Path] = {}
+    for run in runs_behind(weights):
+        folders = data_folders_of(run) | folders
+    return {site: folders.get(site) for ancestor in lineage_of(weights) for site in ancestor.sites}
+
+
+def has_cohorts(weights: Path) -> bool:
+    """Return whether some weights lie in a local run that has recorded its patients."""
+    run = run_of(weights)
+    if run is None:
+        return False
+    return any(CohortFolder.of_trainer(run.trainer(site)).read_fixed().members for site in data_folders_of(run))
 
 
 def _described(weights: Path) -> EarlierModel | None:
@@ -169,6 +202,18 @@ def _delivered(run: Folder, bundle: Path) -> bool:
     if not (_has_plan(run) and run.model.is_file() and weights.is_file()):
         return False
     return filecmp.cmp(run.model, weights, shallow=False)
+
+
+def _has_same_trained_tensors(run: Folder, weights: Path) -> bool:
+    """Return whether weights are a run's model, apart from what a bundle adds or leaves out."""
+    try:
+        own, bundled = TensorFile(run.model), TensorFile(weights)
+    except (OSError, RefusedError):
+        return False
+    names = [name for name in own.layout.offsets if not name.startswith((SOLVER, *PROFILES))]
+    return _has_plan(run) and all(
+        name in bundled.layout.offsets and own.read(name).tobytes() == bundled.read(name).tobytes() for name in names
+    )
 
 
 def _open_bundle(bundle: Path) -> TrainedModel:

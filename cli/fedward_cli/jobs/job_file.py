@@ -39,7 +39,7 @@ from fedward_operator.hub.planning import (
 )
 from fedward_operator.site.admission import violates_privacy
 from fedward_protocol.files import digest_file
-from fedward_protocol.plan import Plan, Script
+from fedward_protocol.plan import Ancestor, Plan, Script
 from fedward_protocol.tasks import task_of_job
 
 FEDERATION = "fedward.localhost"
@@ -67,6 +67,8 @@ class JobFile:
         inherited: the fields that the job has taken from that model.
         as_in_0_3: the job with only the classes of that model, as in the runs that version 0.3 began.
         is_full_by_default: this command has just chosen the effort `full`, because the machine has a GPU.
+        ancestors: the jobs that are known to have trained `model.initial`.
+        has_earlier_cohorts: whether their patients are recorded on this machine, so that each keeps their split.
     """
 
     path: Path
@@ -81,6 +83,8 @@ class JobFile:
     inherited: tuple[str, ...] = ()
     as_in_0_3: FederatedJob | None = None
     is_full_by_default: bool = False
+    ancestors: tuple[Ancestor, ...] = ()
+    has_earlier_cohorts: bool = False
 
     @property
     def needs_hub(self) -> bool:
@@ -114,7 +118,7 @@ class JobFile:
         job = self.job.model_copy(update={"metadata": self.job.metadata.model_copy(update={"uid": uid})})
         try:
             labels = {site.metadata.name: site.metadata.labels for site in self.sites}
-            return resolve(job, labels, self.code, FEDERATION, weights)
+            return resolve(job, labels, self.code, FEDERATION, weights, self.ancestors)
         except UnresolvableError as error:
             raise InputError(*(f"{self.path}: {finding}" for finding in error.findings)) from error
 
@@ -142,7 +146,8 @@ class JobFile:
         plan = plan or self.plan()
         sites = self.site_data.statistics.values() if self.site_data else ()
         capabilities = capabilities_of(self.job.spec)
-        return [*cautions(given, plan, self.earlier, sites, capabilities), *other_split(plan, self.earlier)]
+        of_split = () if self.has_earlier_cohorts else other_split(plan, self.earlier)
+        return [*cautions(given, plan, self.earlier, sites, capabilities), *of_split]
 
     def data_folder(self, site: str) -> Path:
         """Return the folder of the job's dataset at a site.
@@ -278,11 +283,12 @@ def _inheriting(loaded: JobFile) -> JobFile:
     An automatic job gets only the targets, by which its data are read. The rest depends on these data.
     """
     _check_external_sites(loaded)
-    if loaded.weights is None or loaded.job.spec.built_in_task is None:
+    if (weights := loaded.weights) is None:
         return loaded
-    from fedward_cli.folders.trained_model import earlier_model
+    from fedward_cli.folders.trained_model import earlier_model, has_cohorts, lineage_of
 
-    earlier = earlier_model(loaded.weights)
+    loaded = replace(loaded, ancestors=lineage_of(weights), has_earlier_cohorts=has_cohorts(weights))
+    earlier = earlier_model(weights) if loaded.job.spec.built_in_task else None
     if earlier is None:
         return loaded
     try:

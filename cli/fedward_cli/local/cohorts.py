@@ -9,7 +9,7 @@ from pathlib import Path
 
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder
-from fedward_cli.folders.trained_model import data_folders_of, run_of
+from fedward_cli.folders.trained_model import data_folders_of, runs_behind
 from fedward_cli.records import Problem
 from fedward_cli.records.findings import DATA_CHANGED
 from fedward_protocol.datasets.cohort import KEY_FILE, KEY_NBYTES, Cohort, Member, key_id
@@ -32,7 +32,7 @@ def ensure_key(folder: Folder) -> None:
     """
     if key_file(folder).exists():
         return
-    earlier = [key_file(run) for run in _earlier_runs(folder) if os.access(key_file(run), os.R_OK)]
+    earlier = [key_file(run) for run in earlier_runs(folder) if os.access(key_file(run), os.R_OK)]
     key = earlier[0].read_bytes() if earlier else b""
     with replacing(key_file(folder), mode=0o600) as file:
         file.write(key if len(key) == KEY_NBYTES else secrets.token_bytes(KEY_NBYTES))
@@ -57,7 +57,7 @@ def scored_after_training(folder: Folder, plan: Plan) -> Iterator[Problem]:
         return  # the program divides its cases itself
     scans: set[str] = set()
     names: set[tuple[Path, str]] = set()
-    for run in _earlier_runs(folder):
+    for run in earlier_runs(folder):
         try:
             for data, member in _training_cases(run, key_id(key_file(folder).read_bytes())):
                 scans.add(member.image)
@@ -103,10 +103,7 @@ def _training_cases(run: Folder, key: str) -> Iterator[tuple[Path, Member]]:
             yield from ((data, each) for each in cohort.members if each.part == "training")
 
 
-def _earlier_runs(folder: Folder) -> Iterator[Folder]:
+def earlier_runs(folder: Folder) -> Iterator[Folder]:
     """Yield the run whose model this one started from, then the run before that one, and so on."""
-    seen = {folder.out.resolve()}
-    while folder.weights.is_symlink() and (run := run_of(folder.weights.readlink())) and run.out not in seen:
-        seen.add(run.out)
-        yield run
-        folder = run
+    if folder.weights.is_symlink():
+        yield from (run for run in runs_behind(folder.weights.readlink()) if run.out != folder.out)

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from fedward_cli.folders.run import Attempt, Folder
 from fedward_cli.jobs.job_file import JobFile
+from fedward_cli.local.ancestry import adopt_cohorts
 from fedward_cli.local.cohorts import ensure_key
 from fedward_protocol.job_token import Budget, JobToken, sign
 from fedward_protocol.pki import Authority, Credentials, Identity, aggregator_name, gateway_name
@@ -46,6 +47,7 @@ def write_job_tokens(folder: Folder, job: JobFile, attempt: Attempt, aggregator:
     public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
     folder.operator_key.write_bytes(public)
     ensure_key(folder)
+    adopt_cohorts(folder, plan)
     for site in plan.sites:
         policy = job.policies[site].spec
         budget = policy.privacy.budget

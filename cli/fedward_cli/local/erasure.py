@@ -8,6 +8,7 @@ from functools import cache, partial
 from pathlib import Path
 
 from fedward_cli.folders.run import Folder
+from fedward_cli.local.ancestry import drop_adopted_fingerprints
 from fedward_cli.local.cohorts import key_file
 from fedward_cli.local.continuation import EARLIER
 from fedward_cli.records import EXAMPLES, REPORT
@@ -84,6 +85,7 @@ class SiteFiles:
 
 def erase_departed(folder: Folder) -> None:
     """Complete the erasure of the patients who opted out during a run. Its gateways must have stopped."""
+    drop_adopted_fingerprints(folder, folder.read_plan())
     for site in folder.read_plan().sites:
         files = SiteFiles(folder, site)
         files.erase(files.copies_of_departed(), Cause.OPT_OUT)

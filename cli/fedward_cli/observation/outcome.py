@@ -120,6 +120,7 @@ def result_of(
             quorum=plan.rounds.quorum,
             colluding_sites=shared.colluding_sites if (shared := shared_noise.settings_of(plan)) else 0,
             has_initial_weights=plan.model.initial is not None,
+            ancestors=plan.ancestors,
             may_lack_channels=bool(plan.training.channel_dropout),
             has_local_tensors=bool(plan.model.local),
         ),

@@ -20,6 +20,7 @@ from fedward_cli.records.findings import Finding
 from fedward_cli.records.metrics import Metrics, split_name
 from fedward_cli.records.scores import CalibrationCurve, Heterogeneity, RocCurve, Score, SubgroupScore
 from fedward_protocol.datasets.traits import Trait
+from fedward_protocol.plan import Ancestor
 from fedward_protocol.plan.evaluation import AUC
 from fedward_protocol.scores import brats
 from fedward_protocol.scores.known_metrics import Direction, direction_of
@@ -117,6 +118,8 @@ class Network(Record):
     colluding_sites: Count = 0
     """That shared noise allows for; 0 if each site adds all of its noise."""
     has_initial_weights: bool = False
+    ancestors: tuple[Ancestor, ...] = Field((), exclude_if=lambda value: not value)
+    """The jobs that are known to have trained the initial weights, the newest first."""
     may_lack_channels: bool = False
     has_local_tensors: bool = False
 

@@ -33,6 +33,7 @@ _HARMLESS = (
     "training.differentialPrivacy.maxGradNorm",
     f"{_FILTERS}.gaussianNoise*.maxNorm",
     "activeDeadlineS",
+    "ancestors*",
     "evaluation.direction",
     "evaluation.metric",
     "evaluation.surfaceTolerance",

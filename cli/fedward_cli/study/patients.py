@@ -15,11 +15,12 @@ from fedward_cli.cluster.kubectl import ClusterError, kubectl
 from fedward_cli.cluster.trainer_states import TrainerState, trainer_states
 from fedward_cli.errors import InputError
 from fedward_cli.folders.run import Folder, locked
-from fedward_cli.local.cohorts import key_file
+from fedward_cli.local.cohorts import earlier_runs, key_file
 from fedward_cli.local.erasure import SiteFiles
 from fedward_imaging.importing.erasure import copies_in, state_folders
 from fedward_imaging.importing.report import CannotImportError
 from fedward_imaging.importing.state import PSEUDONYM, default_state, open_records
+from fedward_node.gateway.cohorts import CohortStore
 from fedward_node.gateway.records import uses_of
 from fedward_protocol.datasets.cohort import PatientUse, key_id, pseudonym
 from fedward_protocol.datasets.erasure import Cause
@@ -189,6 +190,7 @@ def search_run(name: str, out: Path, *, erase: bool = False, only: Collection[st
             may_have_read = held[site] or uses[site]["uses"] or not uses[site]["keys"]
             if may_have_read and (unsearched := files.of_own_program()):
                 answer.obstacles.append(f"the files of the researcher's program are not searched; delete {unsearched}")
+    _add_earlier_runs(answer, folder, name)
     return answer
 
 
@@ -231,6 +233,31 @@ def _in_import(folder: Path, patient: str, answer: Answer, *, erase: bool) -> li
         answer.obstacles.append(f"the import {folder} may still have their real name: {error}")
         return []
     return list(_by_folder((copy.path.relative_to(folder.parent), copy.content) for copy in copies))
+
+
+def _add_earlier_runs(answer: Answer, folder: Folder, name: str) -> None:
+    """Follow the runs that a run's model descends from, also to the sites that took part only there."""
+    unsearched = {each.job.uid: each for each in folder.read_plan().ancestors}
+    for run in earlier_runs(folder):
+        if not key_file(run).exists():
+            continue
+        plan = run.read_plan()
+        unsearched.pop(plan.job.uid, None)
+        patient = pseudonym(key_file(run).read_bytes(), name)
+        for site in plan.sites:
+            uses = CohortStore(run.gateway(site)).uses({patient})
+            for part in sorted({use.part for use in uses if use.record.job == plan.job}):
+                role = "trained" if part == "training" and plan.rounds.count else "did not train"
+                answer.is_known = True
+                answer.lines.append(
+                    f"{site}: this run continues {run.out}, whose cohort has them and which they {role}; "
+                    "its copies are not covered here, so repeat the command with --from that folder"
+                )
+    answer.lines += [
+        f"this run continues {each.job.namespace}/{each.job.name}, whose folder is not at hand; "
+        f"search it too, or ask at {', '.join(each.sites)}"
+        for each in unsearched.values()
+    ]
 
 
 def at_hospital(name: str, namespace: str | None) -> list[str]:

@@ -106,10 +106,13 @@ class Cohorts:
         self._sizes: dict[str, dict[Part, PartSize]] = {}
         self._announced: dict[str, int] = {}
 
-    async def read(self, token: JobToken, initial: str) -> Cohort:
-        """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues."""
+    async def read(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> Cohort:
+        """Return a job's cohort or, until it is fixed, the members of the jobs whose model `initial` it continues.
+
+        `ancestors` are the uids of such jobs in the plan. They bridge a job in which this site took no part.
+        """
         async with self._writing:
-            return await asyncio.to_thread(self._read, token, initial)
+            return await asyncio.to_thread(self._read, token, initial, ancestors)
 
     async def keep(self, token: JobToken, chunks: AsyncIterable[pb.Chunk]) -> None:
         """Store the cohort that a trainer has found.
@@ -183,11 +186,11 @@ class Cohorts:
             self._sizes[token.job.uid] = _sizes_of(self._store.cohort(token.job.uid))
         return self._sizes[token.job.uid][part]
 
-    def _read(self, token: JobToken, initial: str) -> Cohort:
+    def _read(self, token: JobToken, initial: str, ancestors: Collection[str]) -> Cohort:
         cohort = self._store.cohort(token.job.uid)
         if cohort.members:
             return cohort
-        record = self._new_record(token, initial)
+        record = self._new_record(token, initial, ancestors)
         self._store.write_record(record)
         earlier: list[Member] = []
         key = ""
@@ -199,13 +202,13 @@ class Cohorts:
             earlier += found.members if is_same_dataset else (replace(m, case="", patient="") for m in found.members)
         return Cohort(key, earlier=tuple(earlier))
 
-    def _new_record(self, token: JobToken, initial: str) -> CohortRecord:
+    def _new_record(self, token: JobToken, initial: str, ancestors: Collection[str] = ()) -> CohortRecord:
         # Also by name: a site that was lost before the end of a job does not know its model.
         name = (token.job.namespace, token.initial_job)
         parents = [
             each
             for each in self._store.records()
-            if each.model == initial or (each.job.namespace, each.job.name) == name
+            if each.model == initial or each.job.uid in ancestors or (each.job.namespace, each.job.name) == name
         ]
         continues = {uid for each in parents for uid in (each.job.uid, *each.continues)} - {token.job.uid}
         return CohortRecord(

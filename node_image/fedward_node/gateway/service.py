@@ -213,7 +213,7 @@ class Gateway:
     async def read_cohort(self, request: pb.ReadCohortRequest, context: AnyContext) -> None:
         """Send a trainer its job's cohort."""
         async with self._authorized(context, "ReadCohort") as token:
-            text = (await self._cohorts.read(token, request.initial)).to_json()
+            text = (await self._cohorts.read(token, request.initial, request.ancestors)).to_json()
             for offset in range(0, len(text), CHUNK):
                 await context.write(pb.Chunk(offset=offset, data=text[offset : offset + CHUNK]))
 

@@ -149,8 +149,9 @@ class CohortKeeper:
         return found
 
     async def _read_from_gateway(self, token: bytes) -> Cohort | None:
+        ancestors = [each.job.uid for each in self._plan.ancestors]
         try:
-            return Cohort.parse(await self._gateway.read_cohort(token, self._plan.model.initial or ""))
+            return Cohort.parse(await self._gateway.read_cohort(token, self._plan.model.initial or "", ancestors))
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 raise

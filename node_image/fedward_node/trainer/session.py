@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import hashlib
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from enum import Enum
 from functools import partial
 from pathlib import Path
@@ -158,14 +158,14 @@ class GatewayClient:
         stub: FederationAsyncStub = FederationStub(self._channel())
         await stub.KeepFile(parts, metadata=_metadata(token))
 
-    async def read_cohort(self, token: bytes, initial: str) -> bytes:
+    async def read_cohort(self, token: bytes, initial: str, ancestors: Sequence[str] = ()) -> bytes:
         """Return the job's cohort as JSON.
 
         Raises:
             grpc.aio.AioRpcError: it was refused, or the call broke.
         """
         stub: FederationAsyncStub = FederationStub(self._channel())
-        call = stub.ReadCohort(pb.ReadCohortRequest(initial=initial), metadata=_metadata(token))
+        call = stub.ReadCohort(pb.ReadCohortRequest(initial=initial, ancestors=ancestors), metadata=_metadata(token))
         return b"".join([chunk.data async for chunk in call])
 
     async def keep_cohort(self, token: bytes, text: bytes) -> None:

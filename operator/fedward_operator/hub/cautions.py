@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from fedward_autoconfig.capabilities import ALL_CAPABILITIES, Capabilities, Capability
+from fedward_autoconfig.channels import unused_channels
 from fedward_autoconfig.inheritance import EarlierModel, contradictions
 from fedward_autoconfig.scores import exact_scores_warning
 from fedward_autoconfig.targets import names_show_positive
@@ -42,8 +43,14 @@ def cautions(
         )
     if "auto" not in given.get("model", {}):
         return warnings
+    known = list(sites)
     if task := plan.model.built_in_task:
-        warnings += rules_of(task).cautions(plan, list(sites))
+        warnings += rules_of(task).cautions(plan, known)
+    if earlier and not given["data"].get("modalities") and (unused := unused_channels(known, plan.data.modalities)):
+        warnings.append(
+            f"the data have channels that model.initial lacks, and that this job does not read: {', '.join(unused)}. "
+            "To train on them, list all channels in data.modalities; the input layer then starts from new values"
+        )
     if exact_scores := exact_scores_warning(plan, capabilities):
         warnings.append(exact_scores)
     if plan.model.initial and not (earlier and earlier.plan.model.is_built_in):
@@ -55,7 +62,7 @@ def cautions(
 
 
 def other_split(plan: Plan, earlier: EarlierModel | None) -> Iterator[str]:
-    """Warn if a local run may hold out patients who trained `model.initial`. On a cluster, its cohort prevents that."""
+    """Warn if a local run that lacks the cohorts of `model.initial` may hold out patients who trained it."""
     if earlier is None or not (shared := sorted(set(plan.training_sites) & set(earlier.plan.training_sites))):
         return
     before = earlier.plan

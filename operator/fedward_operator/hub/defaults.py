@@ -44,7 +44,7 @@ def with_defaults_of(begun: Plan, plan: Plan, spec: FederatedJobSpec) -> Plan:
         training = training.model_copy(update={"normalization": None})
     if spec.training.coarse_profile is None and begun.training.coarse_profile is None:
         training = training.model_copy(update={"coarse_profile": None})
-    return plan.model_copy(update={"evaluation": evaluation, "training": training})
+    return plan.model_copy(update={"evaluation": evaluation, "training": training, "ancestors": begun.ancestors})
 
 
 def _has_coarse_profile(spec: FederatedJobSpec) -> bool:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from fedward_autoconfig.channels import has_some_channels, lacking_channels
 from fedward_operator.api.job import FederatedJobSpec
 from fedward_protocol.datasets.classes import class_name
+from fedward_protocol.datasets.statistics import Statistics
 
 _EXTERNAL = ("spec", "evaluation", "externalSites")
 _ALONE = ("spec", "evaluation", "trainAlone")
@@ -31,6 +33,20 @@ def initial_model_conflicts(spec: FederatedJobSpec, trained_by: Collection[str])
         if site in trained_by:
             remedy = "make it an ordinary site, which scores only its held-out patients"
             yield _EXTERNAL, f"the patients of {site} trained model.initial, so it is not external; {remedy}"
+
+
+def channel_conflicts(spec: FederatedJobSpec, statistics: Mapping[str, Statistics]) -> Iterator[Conflict]:
+    """Check that each external site with statistics has the sequences without which it could score no case."""
+    modalities = spec.data.modalities
+    for site in sorted(statistics.keys() & set(spec.evaluation.external_sites or ())):
+        lacking = lacking_channels(statistics[site], modalities) if len(modalities) > 1 else []
+        task = spec.built_in_task
+        can_do_without = task and task.has_regions and has_some_channels(statistics[site], modalities)
+        if not lacking or (can_do_without and spec.training.channel_dropout):
+            continue
+        remedy = "set training.channelDropout to 0.15" if can_do_without else "name its channels as the other sites do"
+        cause = f"{site} has no channel {', '.join(lacking)}, so it could score no case"
+        yield _EXTERNAL, f"{cause}; {remedy}, or set data.modalities to those that all sites have"
 
 
 def conflicts(spec: FederatedJobSpec) -> Iterator[Conflict]:

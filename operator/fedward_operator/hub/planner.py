@@ -11,6 +11,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from fedward_autoconfig import Choice
+from fedward_autoconfig.capabilities import Capability
 from fedward_autoconfig.inheritance import EarlierModel
 from fedward_operator import conditions, naming, reasons
 from fedward_operator.api.common import API_VERSION, Metadata
@@ -167,8 +168,11 @@ class Planner:
             requests_gpu = spec.resources.gpu is not None and spec.resources.gpu.count > 0
             has_gpu = requests_gpu and all(each and each.offer.gpus for each in heartbeats.values())
             versions = [each.offer.version if each else "" for each in self._heartbeats(sites).values()]
-            job, choices = configured(job, shared.statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
-            plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights)
+            capabilities = capabilities_of(spec, versions)
+            ancestors = earlier.plan.lineage if earlier and Capability.ANCESTORS in capabilities else ()
+            statistics = shared_data(spec.data.dataset, self._heartbeats(sites)).statistics
+            job, choices = configured(job, statistics, has_gpu=has_gpu, versions=versions, earlier=earlier)
+            plan = resolve(job, labels, await self._code(owner, spec), self._federation, weights, ancestors)
         except UnresolvableError as error:
             return Problem(reasons.SPEC_INVALID, str(error)[:2048])
         # The operator enforces this deadline itself, so that it can still be changed.
@@ -181,7 +185,6 @@ class Planner:
         warnings = shared.summary(resamples=resamples, resizes=resizes, targets=targets, channels=channels)
         if warnings is not None:
             files["warnings.txt"] = warnings
-        capabilities = capabilities_of(spec, versions)
         if doubts := cautions(given_fields(spec), plan, earlier, shared.statistics.values(), capabilities):
             files["cautions.txt"] = ". ".join(doubts)[:2048]
         return files

@@ -12,6 +12,7 @@ from pydantic import ValidationError
 
 from fedward_autoconfig import Choice, ConfigurationError, configure
 from fedward_autoconfig.capabilities import Capabilities, Obstacle
+from fedward_autoconfig.earlier import UnfitModelError
 from fedward_autoconfig.inheritance import EarlierModel, Inheritance, inherit
 from fedward_operator.api.common import parse_quantity
 from fedward_operator.api.job import FederatedJob, FederatedJobSpec, quorum_of
@@ -21,6 +22,7 @@ from fedward_protocol import prediction_checks
 from fedward_protocol.bundle import MOST_NBYTES
 from fedward_protocol.datasets.statistics import Statistics
 from fedward_protocol.plan import (
+    Ancestor,
     Bundle,
     Evaluation,
     JobIdentity,
@@ -117,6 +119,7 @@ def configured(
         UnresolvableError: the data sets do not fit each other, or the fields that are set.
     """
     check_external_sites(job.spec, earlier.training_sites if earlier else ())
+    of_all_sites = statistics
     statistics = {site: statistics[site] for site in training_sites(statistics, job.spec.evaluation)}
     capabilities = capabilities_of(job.spec, versions).with_obstacles(obstacles)
     job = job.model_copy(update={"spec": with_possible_profile(job.spec, capabilities)})
@@ -146,6 +149,8 @@ def configured(
         remedy = "model.auto found no valid value, so set it in the job"
         findings = (FieldError(("spec", *each["loc"]), f"{each['msg']}; {remedy}") for each in error.errors())
         raise UnresolvableError(*findings) from error
+    if unscored := [FieldError(*each) for each in evaluation_rules.channel_conflicts(spec, of_all_sites)]:
+        raise UnresolvableError(*unscored)
     return job.model_copy(update={"spec": spec}), (*inherited.choices, *made.choices)
 
 
@@ -176,6 +181,8 @@ def _inheriting(
     sites = statistics.values() if job.spec.model.auto else ()
     try:
         inherited = inherit(given_fields(job.spec), earlier, sites, capabilities=capabilities)
+    except UnfitModelError as error:
+        raise UnresolvableError(FieldError(("spec", "model", "initial"), str(error))) from error
     except ConfigurationError as error:
         raise UnresolvableError(FieldError(("spec", "data", "targets"), str(error))) from error
     if inherited.choices:
@@ -208,6 +215,7 @@ def resolve(
     code: Mapping[str, str] | None,
     federation: str,
     weights: str | None = None,
+    ancestors: tuple[Ancestor, ...] = (),
 ) -> Plan:
     """Make the plan of a job.
 
@@ -217,6 +225,7 @@ def resolve(
         code: the files of the ConfigMap that `spec.model` names, if it names one.
         federation: SPIFFE trust domain.
         weights: SHA-256 of the weights that `spec.model.initial` names.
+        ancestors: the jobs that have trained these weights.
 
     Raises:
         UnresolvableError: sites are missing, the quorum cannot be reached, or the code is too large.
@@ -262,6 +271,7 @@ def resolve(
         transport=Transport.model_validate(spec.transport.model_dump()),
         active_deadline_s=spec.active_deadline_seconds,
         study=spec.study,
+        ancestors=ancestors,
     )
     if findings := list(_noise_conflicts(plan)):
         raise UnresolvableError(*findings)

@@ -13,7 +13,7 @@ from fedward_protocol.plan.aggregation import (
 )
 from fedward_protocol.plan.base import MOST_REGIONS, Axis, Frozen, Millimetres, Name, RegionName, Voxels, is_unset
 from fedward_protocol.plan.data import Data, LabelValue, Target
-from fedward_protocol.plan.document import JobIdentity, Plan, explain_unreadable
+from fedward_protocol.plan.document import Ancestor, JobIdentity, Plan, explain_unreadable
 from fedward_protocol.plan.evaluation import (
     MOST_METRICS,
     Evaluation,
@@ -41,6 +41,7 @@ from fedward_protocol.plan.transport import Encoding, Transport
 __all__ = [
     "Aggregation",
     "Augmentation",
+    "Ancestor",
     "Axis",
     "Bundle",
     "Data",

@@ -34,6 +34,19 @@ class JobIdentity(Frozen):
     uid: Annotated[str, Field(min_length=8, max_length=64)]
 
 
+class Ancestor(Frozen):
+    """A job that has trained the weights of `model.initial`.
+
+    Attributes:
+        sites: those that were to train in it.
+        has_initial_weights: whether it started from `model.initial` itself.
+    """
+
+    job: JobIdentity
+    sites: Annotated[tuple[Name, ...], Field(max_length=256)]
+    has_initial_weights: bool = False
+
+
 class Plan(Frozen):
     """A resolved `FederatedJob`."""
 
@@ -53,6 +66,8 @@ class Plan(Frozen):
     transport: Transport = Transport()
     active_deadline_s: Annotated[float, Field(gt=0)] | None = None
     study: Study | None = Field(None, exclude_if=is_unset)
+    ancestors: tuple[Ancestor, ...] = Field((), exclude_if=lambda value: not value)
+    """The jobs that are known to have trained `model.initial`, the newest first."""
     _stored: bytes | None = PrivateAttr(None)
 
     @model_validator(mode="after")
@@ -70,6 +85,12 @@ class Plan(Frozen):
     def training_sites(self) -> tuple[str, ...]:
         """The sites that train, select the model and count towards the quorum."""
         return training_sites(self.sites, self.evaluation)
+
+    @property
+    def lineage(self) -> tuple[Ancestor, ...]:
+        """The ancestors of a job that starts from this one's model."""
+        own = Ancestor(job=self.job, sites=self.training_sites, has_initial_weights=self.model.initial is not None)
+        return (own, *self.ancestors) if self.rounds.count else self.ancestors
 
     @property
     def test_sites(self) -> tuple[str, ...]:

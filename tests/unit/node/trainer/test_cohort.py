@@ -193,7 +193,7 @@ async def test_changed_files_are_reported_and_no_trained_scan_is_scored(site, da
     assert (record["changed_labels"], record["missing"]) == (1, 2)
 
 
-@pytest.mark.parametrize("known_by", ["model", "name"])
+@pytest.mark.parametrize("known_by", ["model", "name", "ancestor"])
 async def test_a_job_scores_no_patient_that_its_first_model_was_trained_on(site, hub, data, start, known_by):
     first = await start()
     if known_by == "model":
@@ -203,6 +203,8 @@ async def test_a_job_scores_no_patient_that_its_first_model_was_trained_on(site,
         call.cancel()
     nnunet(data, NAMES[15:])
     site.plan = site.plan.model_copy(update={"model": site.plan.model.model_copy(update={"initial": MODEL.hex()})})
+    if known_by == "ancestor":  # the site took no part in the job between the two
+        site.plan = site.plan.model_copy(update={"ancestors": site.plan.lineage})
     parent = {"initial_job": "brain"} if known_by == "name" else {}
 
     second = await start(7, job=JobIdentity(name="second", namespace="research", uid="uid-second"), **parent)

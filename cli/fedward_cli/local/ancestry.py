@@ -1,0 +1,64 @@
+"""Give the sites of a local run the cohorts of its ancestors, which a hospital's gateway would still have."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from fedward_cli.errors import InputError
+from fedward_cli.folders.run import Folder
+from fedward_cli.folders.trained_model import data_folders_of
+from fedward_cli.local.cohorts import earlier_runs, key_file
+from fedward_node.gateway.cohorts import CohortStore
+from fedward_protocol.datasets.cohort import Cohort, CohortRecord, key_id
+from fedward_protocol.plan import Plan
+
+_OTHER_DATA = "another folder"
+"""As the name of a data set, it makes a gateway recognise patients by their scans, and not by their names."""
+
+
+def adopt_cohorts(folder: Folder, plan: Plan) -> None:
+    """Copy the ancestors' cohorts to each site that has not fixed its own, so that patients keep their split."""
+    if not plan.ancestors:
+        return
+    key = key_id(key_file(folder).read_bytes())
+    ancestors = {each.job.uid for each in plan.ancestors}
+    for site, data in data_folders_of(folder).items():
+        store = CohortStore(folder.gateway(site))
+        if store.cohort(plan.job.uid).members:
+            continue
+        # The oldest run comes last, so that its own cohort replaces a later run's copy.
+        for run in earlier_runs(folder):
+            with suppress(InputError, OSError, ValueError):  # `scored_after_training` checks the resulting split
+                for record, cohort in _cohorts_in(run, site, data, plan.data.dataset):
+                    if record.job.uid in ancestors and cohort.key == key:
+                        store.write_cohort(record.job.uid, cohort)
+                        store.write_record(record)
+
+
+def drop_adopted_fingerprints(folder: Folder, plan: Plan) -> None:
+    """Keep only the record of use in the adopted cohorts. Call it when the run's gateways have stopped."""
+    for site in plan.sites:
+        store = CohortStore(folder.gateway(site))
+        for ancestor in plan.ancestors:
+            if store.record(ancestor.job.uid):
+                store.change_cohort(ancestor.job.uid, _without_fingerprints)
+
+
+def _cohorts_in(run: Folder, site: str, data: Path, dataset: str) -> Iterator[tuple[CohortRecord, Cohort]]:
+    """Yield the cohorts of a run's site with this data folder, or else with this name."""
+    folders = data_folders_of(run)
+    if folders.get(site) != data:
+        site = next((name for name, path in folders.items() if path == data), site)
+    store = CohortStore(run.gateway(site))
+    for record in store.records():
+        cohort = store.cohort(record.job.uid)
+        is_same_data = folders.get(site) == data and record.dataset != _OTHER_DATA
+        adopted = record.model_copy(update={"dataset": dataset if is_same_data else _OTHER_DATA})
+        yield adopted, replace(cohort, members=tuple(replace(each, label="") for each in cohort.members))
+
+
+def _without_fingerprints(cohort: Cohort) -> Cohort:
+    return cohort.without_fingerprints({member.patient for member in cohort.members})

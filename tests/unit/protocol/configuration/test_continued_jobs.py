@@ -1,0 +1,58 @@
+"""What the plan of a job that starts from an earlier model records, warns of and refuses."""
+
+import pytest
+from tests.unit.protocol.configuration.factories import job_spec, site
+from tests.unit.protocol.configuration.test_classification import hospital
+from tests.unit.protocol.configuration.test_inheritance import PICTURES, TARGETS, planned, trained
+
+from fedward_autoconfig.earlier import EarlierModel
+from fedward_operator.api.job import FederatedJob
+from fedward_operator.hub.cautions import cautions
+from fedward_operator.hub.planning import UnresolvableError, configured
+from fedward_protocol.plan import Plan
+
+PRIVATE = {"differentialPrivacy": {"targetEpsilon": 8}}
+
+
+@pytest.mark.parametrize(("rounds", "sites"), [(0, ("south",)), (5, ("north", "south"))])
+def test_a_model_remembers_the_sites_that_trained_its_ancestors(rounds, sites):
+    first = trained(site()).plan.model_copy(update={"sites": ("south",)})
+    second, _ = planned(site(), EarlierModel(first), rounds={"count": rounds})
+    stored = second.model_copy(update={"ancestors": first.lineage}).canonical()
+    assert EarlierModel(Plan.parse(stored)).training_sites == sites
+
+
+@pytest.mark.parametrize("first", [site(), PICTURES])
+def test_a_new_label_is_learnt_with_the_optimiser_of_a_new_model(first):
+    cyst = first.labels[0].model_copy(update={"name": "cyst", "value": 9})
+    grown = first.model_copy(update={"labels": (*first.labels, cyst)})
+    earlier = trained(first)
+    assert planned(grown, earlier)[0].training.optimizer == planned(grown)[0].training.optimizer
+    assert planned(first, earlier)[0].training.optimizer.lr < earlier.plan.training.optimizer.lr
+
+
+@pytest.mark.parametrize(("data", "warnings"), [({}, 1), ({"modalities": ["t1n"]}, 0)])
+def test_a_new_sequence_is_named_unless_the_job_chooses_its_channels(data, warnings):
+    earlier, grown = trained(site(channels=("t1n",))), site(channels=("t1n", "adc"))
+    plan, _ = planned(grown, earlier, data=data)
+    assert sum("adc" in each for each in cautions(job_spec([grown], data=data), plan, earlier, [grown])) == warnings
+
+
+@pytest.mark.parametrize(("then", "now"), [({}, PRIVATE), (PRIVATE, {})])
+def test_a_linear_head_cannot_change_between_the_exact_and_the_private_fit(then, now):
+    earlier = trained(hospital(), data=TARGETS, training=then)
+    with pytest.raises(UnresolvableError, match=r"spec\.model\.initial: .* differential privacy"):
+        planned(hospital(), earlier, training=now)
+
+
+def test_an_external_site_that_lacks_a_sequence_needs_channel_dropout():
+    def configure(**training):
+        statistics = {"north": site(channels=("t1n", "t2f")), "east": site(channels=("t1n",))}
+        spec = job_spec([statistics["north"]], training=training, evaluation={"externalSites": ["east"]})
+        spec["sites"] = {"names": list(statistics)}
+        job = FederatedJob(api_version="fedward.io/v1alpha1", kind="FederatedJob", metadata={"name": "a"}, spec=spec)
+        return configured(job, statistics, has_gpu=False)[0]
+
+    with pytest.raises(UnresolvableError, match=r"east has no channel t2f.*channelDropout"):
+        configure()
+    assert configure(channelDropout=0.15).spec.data.modalities == ("t1n", "t2f")
